@@ -40,7 +40,7 @@ def _routes(src: Path) -> Iterator[str]:
     for service, pattern, prefix in ROUTE_TABLES:
         for method, path in re.findall(ROUTE, _production(src, pattern)):
             yield f"route {service} {method} {prefix + re.sub(r'{[^}]*}', '{}', path) or '/'}"
-    health = _production(src, "http/*.rs")
+    health = _production(src, "monitoring/*.rs")
     # Earlier releases have the second form.
     found = re.findall(r'method: "(\w+)", path: "(.*?)"', health)
     for method, path in found + [row[::-1] for row in re.findall(r'\.route\("(.*?)", (\w+)\(', health)]:

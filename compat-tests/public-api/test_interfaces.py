@@ -36,7 +36,7 @@ def test_a_removed_flag_metric_and_setting_fail(binary: str, tmp_path: Path) -> 
 
 def test_renames_in_the_source_tree_fail(tmp_path: Path) -> None:
     renames = [
-        ("src/http/pages.rs", "may-stop", "route metrics GET /health/may-stop"),
+        ("src/monitoring/pages.rs", "may-stop", "route metrics GET /health/may-stop"),
         ("src/registry/routes.rs", "schemas/types", "route registry GET /schemas/types"),
         ("src/cli/profiles.rs", "OTTLA_PROFILE", "variable OTTLA_PROFILE"),
         ("scripts/run", "build-only", "script scripts/run --build-only"),

@@ -8,7 +8,7 @@ use ottla::api::principal::Principal;
 use ottla::client::{CommittedOffset, Destination, KafkaClient};
 use ottla::error::ErrorCode;
 use ottla::ids::BrokerId;
-use ottla_facts::groups::{FindUnread, GroupFacts, GroupLag, LagTrend};
+use ottla_admin::groups::{FindUnread, GroupFacts, GroupLag, LagTrend};
 
 use crate::asks::{self, code, group_id, text};
 use crate::batch::{Batch, Record, base_offset, batches};

@@ -14,10 +14,10 @@ use kafka_protocol::messages::{
 use crate::context::Context;
 use crate::streams_messages::StreamsGroupHeartbeatRequest;
 use crate::{broker_envelope, table};
+use ottla_admin::clients::ClientChannel;
+use ottla_admin::framing::INQUIRING_SOFTWARE;
 use ottla_broker::facts::clients::{ClientIdentity, RegisteredClient};
 use ottla_broker::facts::remedies::{NAME_BYTES_MAX, clipped};
-use ottla_facts::clients::ClientChannel;
-use ottla_facts::framing::INQUIRING_SOFTWARE;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 const SOFTWARE_BYTES_MAX: usize = 64;

@@ -19,7 +19,7 @@ use crate::reply::Reply;
 use crate::sasl_session::Admission;
 use crate::table::{Admitted, Api, Route, admit, admit_old};
 use crate::throttling::{RequestTime, timed};
-use crate::{authentication, broker_envelope, gated_requests, inquiries};
+use crate::{admin, authentication, broker_envelope, gated_requests};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_broker::facts::refusals::NO_API;
 use ottla_broker::quotas::Resource;
@@ -122,7 +122,7 @@ async fn dispatch_admitted(
         Admitted::Question { request, body } => {
             let ctx = Context { spent, ..Context::new(services, connection, request, request_bytes, received) };
             ctx.note_request();
-            inquiries::handle(ctx, body)
+            admin::handle(ctx, body)
         }
         Admitted::UnknownApiVersions { correlation_id } => api_versions::answer_unknown_version(correlation_id),
     }

@@ -20,7 +20,8 @@ use tokio::time::Instant;
 
 use crate::context::{Connection, Services};
 use crate::dispatch::dispatch;
-use crate::{broker_envelope, forward, inquiries};
+use crate::{admin, broker_envelope, forward};
+use ottla_admin::framing::INQUIRY_API;
 use ottla_base::env::{BoxFuture, Env, spawn_at_same_priority};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
@@ -30,7 +31,6 @@ use ottla_client::{
     Address, BrokerAddress, ClientError, Destination, EncodedRequest, KafkaClient, PeerFailed, Refusal, Routes,
     Transport,
 };
-use ottla_facts::framing::INQUIRY_API;
 use ottla_wire::header::{self, RequestHead};
 use ottla_wire::reply::{Response, ResponseTo};
 
@@ -201,7 +201,7 @@ impl DispatchTransport {
             });
             let response = response.await?;
             let wait_ms = match head.api_key {
-                INQUIRY_API => inquiries::throttle_time(&response),
+                INQUIRY_API => admin::throttle_time(&response),
                 _ => Response::forwarded(response.clone()).throttle_time(ResponseTo::from(&head)),
             };
             let wait = u64::try_from(wait_ms).ok().filter(|wait_ms| *wait_ms > 0).map(Duration::from_millis);

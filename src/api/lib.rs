@@ -15,6 +15,7 @@
 //! import each other.
 
 mod acl_views;
+mod admin;
 pub mod alterations;
 pub mod authentication;
 pub mod authorizer;
@@ -37,7 +38,6 @@ mod gated_requests;
 mod group_descriptions;
 pub mod handlers;
 mod in_process;
-mod inquiries;
 mod list_costs;
 mod mirror_desk;
 mod new_state;

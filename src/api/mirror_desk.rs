@@ -1,8 +1,8 @@
 //! The mirrors of this broker, as their inquiries see them. They run above this crate, so the server hands them in.
 
+use ottla_admin::mirrors::{MirrorOrder, MirrorsReport};
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ApiError;
-use ottla_facts::mirrors::{MirrorOrder, MirrorsReport};
 
 /// Carries out an order, and gives the topics that it concerns.
 type OrderTaker = Box<dyn Fn(MirrorOrder) -> BoxFuture<'static, Result<Vec<String>, ApiError>> + Send + Sync>;

@@ -1,6 +1,6 @@
 //! Converts an order in the cluster metadata into its facts, which receipts and the archive hold. Pure.
 
-use ottla_facts::orders::{OrderAction, OrderFacts, OrderWork, OrderedEnd, to_hex};
+use ottla_admin::orders::{OrderAction, OrderFacts, OrderWork, OrderedEnd, to_hex};
 use ottla_metadata::{ClusterImage, OrderKind, OrderReport, OrderState, awaited_by};
 
 /// All that is known of an order, its salt and hashes included.

@@ -29,8 +29,8 @@ use crate::reply::Reply;
 use crate::streams_messages::{
     StreamsGroupDescribeRequest, StreamsGroupHeartbeatRequest, StreamsGroupTopologyDescriptionUpdateRequest,
 };
+use ottla_admin::framing::INQUIRY_API;
 use ottla_base::env::BoxFuture;
-use ottla_facts::framing::INQUIRY_API;
 use ottla_wire::guard;
 use ottla_wire::header::{self, RequestHead};
 use ottla_wire::schema::{self, Direction};
@@ -454,7 +454,7 @@ pub(super) enum Admitted {
         request: RequestHead,
         body: Bytes,
     },
-    /// A question beyond Kafka's APIs. It has no row here: [`crate::inquiries`] is its table.
+    /// A question beyond Kafka's APIs. It has no row here: [`crate::admin`] is its table.
     Question {
         request: RequestHead,
         body: Bytes,

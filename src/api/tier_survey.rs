@@ -6,9 +6,9 @@
 use std::sync::Arc;
 
 use crate::context::Services;
+use ottla_admin::tier::{BucketFacts, PartitionTierFacts, TierMode, TierSizes, TopicTierFacts};
 use ottla_base::ids::{TopicId, WallMillis};
 use ottla_config::TopicSettings;
-use ottla_facts::tier::{BucketFacts, PartitionTierFacts, TierMode, TierSizes, TopicTierFacts};
 use ottla_metadata::gate::capabilities::is_encrypted_everywhere;
 use ottla_metadata::tier::{PackState, RemoteKind, indexes_of};
 use ottla_metadata::{ClusterImage, ResourceKind};

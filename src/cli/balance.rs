@@ -7,9 +7,9 @@ use clap::Args;
 use super::balancing_view::{BalancingArgs, reasons, unless_interrupted, wait_until};
 use super::signals::Signals;
 use super::streaming::run_stream;
+use ottla_admin::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport};
 use ottla_base::phrases::counted;
 use ottla_client::KafkaClient;
-use ottla_facts::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport};
 use ottla_tools::balancing::{self, BalancingError, BalancingOrders};
 
 const GOES_ON: &str = "The run goes on. `ottla balance --status` shows it, and `ottla balance --cancel` ends it.";

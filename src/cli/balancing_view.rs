@@ -14,12 +14,12 @@ use super::output::{print_json, print_table};
 use super::progress::ProgressLine;
 use super::signals::Signals;
 use super::{print_error, print_line, refuse};
+use ottla_admin::balancing::{
+    BALANCE_THROTTLE, BalancingReport, BrokerBalance, MOVES_NAMED_MAX, Obstacle, PartitionMove,
+};
 use ottla_base::env::Env;
 use ottla_base::phrases::{byte_size, counted, grouped, printable};
 use ottla_client::KafkaClient;
-use ottla_facts::balancing::{
-    BALANCE_THROTTLE, BalancingReport, BrokerBalance, MOVES_NAMED_MAX, Obstacle, PartitionMove,
-};
 use ottla_metadata::gate::features::REJECTION;
 use ottla_tools::balancing::{self, words};
 

@@ -14,10 +14,10 @@ use clap::Args;
 use super::{MACHINE, environment, profiles, read_text, refuse};
 use ottla_base::env::Env;
 use ottla_base::phrases::printable;
-use ottla_bucket::with_iam_login;
 use ottla_client::{Address, Connector, KafkaClient, RetryPolicy};
 use ottla_config::{ClientSettings, JavaOptions, parse_properties, security_values};
 use ottla_security::aws_iam;
+use ottla_tier_store::with_iam_login;
 use ottla_tools::kafka_tools::Entry;
 
 const LOCAL_BROKER: &str = "localhost:9092";

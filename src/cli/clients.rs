@@ -9,8 +9,8 @@ use super::client::{ClientArgs, run_command};
 use super::output::{print_json, print_table, warn_of_silent};
 use super::refusals::principal;
 use super::{print_error, print_line};
+use ottla_admin::clients::{ClientsInquiry, ConnectedClient};
 use ottla_base::phrases::time_span;
-use ottla_facts::clients::{ClientsInquiry, ConnectedClient};
 
 /// Names in one cell of the table.
 const NAMES_SHOWN: usize = 3;

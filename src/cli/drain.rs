@@ -7,8 +7,8 @@ use clap::{ArgGroup, Args};
 use super::balancing_view::{BalancingArgs, reasons, unless_interrupted, wait_until};
 use super::signals::Signals;
 use super::streaming::run_stream;
+use ottla_admin::balancing::{BalancingInquiry, BalancingReport, Obstacle};
 use ottla_client::{Destination, KafkaClient};
-use ottla_facts::balancing::{BalancingInquiry, BalancingReport, Obstacle};
 use ottla_tools::balancing::words::{id_list, named, subject};
 use ottla_tools::balancing::{self, BalancingError, BalancingOrders, DrainStanding, Leavers};
 

@@ -12,10 +12,10 @@ use super::orders::{OrderArgs, exit_code};
 use super::output::{confirm, print_json, print_table, warn_of_silent};
 use super::streaming::run_stream;
 use super::{print_error, print_line};
+use ottla_admin::Gathered;
+use ottla_admin::orders::{NodeKeys, OrderAction, TierRootKey, TopicEncryption};
 use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
-use ottla_facts::Gathered;
-use ottla_facts::orders::{NodeKeys, OrderAction, TierRootKey, TopicEncryption};
 use ottla_tools::receipt::root_keys;
 
 const SAME_ROOT: &str = "the root key has not changed, so do not remove it. Put the new key first in the source of \

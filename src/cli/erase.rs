@@ -9,12 +9,12 @@ use super::orders::{OrderArgs, exit_code};
 use super::output::{confirm, print_json, print_table};
 use super::streaming::run_stream;
 use super::{print_error, read_text};
+use ottla_admin::orders::OrderPageInquiry;
+use ottla_admin::orders::{ORDER_KEYS_MAX, OrderAction};
 use ottla_base::phrases::{counted, grouped};
 use ottla_base::timestamps::timestamp_text;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_orders;
-use ottla_facts::orders::OrderPageInquiry;
-use ottla_facts::orders::{ORDER_KEYS_MAX, OrderAction};
 use ottla_tools::receipt::{Receipt, order_text};
 
 /// What it costs to retire the keys of a topic.

@@ -2,10 +2,10 @@
 
 use super::output::print_table;
 use super::print_line;
+use ottla_admin::groups::{GroupLag, GroupOverview, Rebalance};
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{counted, printable, time_span};
 use ottla_base::timestamps::timestamp_text;
-use ottla_facts::groups::{GroupLag, GroupOverview, Rebalance};
 use ottla_tools::groups::{
     GroupFinding, GroupReport, ReportedPartition, ResetPlan, rebalance_details, topic_list, type_name,
 };

@@ -21,6 +21,14 @@ use ottla_base::phrases::printable;
 /// The beginning of a public path, and that of the modules behind it.
 const TARGETS: &[(&str, &str)] =
     &[("ottla::", "ottla_"), ("ottla::api", "ottla_broker"), ("ottla::env", "ottla_base::env")];
+/// Modules that have been renamed: the former target, and the current one.
+const RENAMED_TARGETS: &[(&str, &str)] = &[
+    ("ottla_http", "ottla_monitoring"),
+    ("ottla_facts", "ottla_admin"),
+    ("ottla_api::inquiries", "ottla_api::admin"),
+    ("ottla_packs", "ottla_tier_format"),
+    ("ottla_bucket", "ottla_tier_store"),
+];
 
 /// How long the end of the process waits for a blocked output.
 const FLUSH_TIMEOUT: Duration = Duration::from_secs(1);
@@ -102,10 +110,28 @@ fn filter_or(default: &str) -> String {
 fn for_crates(filter: &str) -> EnvFilter {
     let mut directives = Vec::new();
     for directive in filter.split(',') {
-        directives.push(directive.to_owned());
-        for (public, real) in TARGETS {
-            directives.extend(directive.trim().strip_prefix(public).map(|rest| format!("{real}{rest}")));
+        let first = directives.len();
+        directives.push(directive.trim().to_owned());
+        for aliases in [TARGETS, RENAMED_TARGETS] {
+            let spellings = directives[first..].to_vec();
+            for (alias, real) in aliases {
+                let rests = spellings.iter().filter_map(|spelling| spelling.strip_prefix(alias));
+                directives.extend(rests.map(|rest| format!("{real}{rest}")));
+            }
         }
     }
     EnvFilter::new(directives.join(","))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn former_targets_select_the_renamed_modules() {
+        let filter = for_crates("ottla::http=debug, ottla_packs::cache=trace,ottla::api::inquiries=warn").to_string();
+        for directive in ["ottla_monitoring=debug", "ottla_tier_format::cache=trace", "ottla_api::admin=warn"] {
+            assert!(filter.split(',').any(|it| it == directive), "{filter}");
+        }
+    }
 }

@@ -10,9 +10,9 @@ use std::path::Path;
 use std::time::Duration;
 
 use super::mirror_orders::MirrorCommand;
+use ottla_admin::mirror_findings::MirrorTrouble;
+use ottla_admin::mirrors::MirrorAction;
 use ottla_base::phrases::{counted, time_span};
-use ottla_facts::mirror_findings::MirrorTrouble;
-use ottla_facts::mirrors::MirrorAction;
 use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged, words};
 
 const GOES_ON: &str = "The topics stay closed until --failback is run again. --stop --force opens them as they are";

@@ -15,10 +15,10 @@ use super::output::print_json;
 use super::progress::ProgressLine;
 use super::signals::Signals;
 use super::{print_error, print_line};
+use ottla_admin::mirror_findings::MirrorTrouble;
+use ottla_admin::mirrors::{MirrorAction, MirrorFacts, MirrorSource, MirrorState};
 use ottla_base::phrases::{counted, printable, time_span};
 use ottla_client::KafkaClient;
-use ottla_facts::mirror_findings::MirrorTrouble;
-use ottla_facts::mirrors::{MirrorAction, MirrorFacts, MirrorSource, MirrorState};
 use ottla_tools::mirrors::{self, MirrorStop, MirrorTopicChoice, words};
 
 const GOES_ON: &str = "The stop goes on. The same command waits again, and --resume in place of --stop ends the stop.";

@@ -2,11 +2,11 @@
 
 use super::output::{print_json, print_table, warn_of_silent};
 use super::print_line;
+use ottla_admin::mirror_findings::MirrorTrouble;
+use ottla_admin::mirrors::{MirrorFacts, MirroredTopicFacts};
 use ottla_base::phrases::{counted, printable};
 use ottla_client::KafkaClient;
 use ottla_client::facts::{ClusterMirrors, MirrorFigures};
-use ottla_facts::mirror_findings::MirrorTrouble;
-use ottla_facts::mirrors::{MirrorFacts, MirroredTopicFacts};
 use ottla_tools::mirrors::{self, MirrorTopicChoice, words};
 
 const NO_MIRROR: &str = "There is no mirror. `ottla cluster-mirrors --help` says how to create one.";

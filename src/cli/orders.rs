@@ -17,11 +17,11 @@ use super::output::print_json;
 use super::progress::ProgressLine;
 use super::streaming::warn;
 use super::{print_error, print_line};
+use ottla_admin::SilentNode;
+use ottla_admin::orders::{OrderAction, OrderFacts};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
-use ottla_facts::SilentNode;
-use ottla_facts::orders::{OrderAction, OrderFacts};
 use ottla_tools::receipt::Receipt;
 
 /// The exit code of an order that has not reached everything.

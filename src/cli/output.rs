@@ -10,8 +10,8 @@ use std::sync::OnceLock;
 use serde::Serialize;
 
 use super::{print_error, print_line, refuse};
+use ottla_admin::SilentNode;
 use ottla_base::phrases::{is_deceptive, printable};
-use ottla_facts::SilentNode;
 
 /// A longer cell moves the rest of its row, and does not widen the others.
 const COLUMN_WIDTH_MAX: usize = 80;

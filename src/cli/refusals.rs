@@ -7,8 +7,8 @@ use clap::Args;
 use super::client::{ClientArgs, run_command};
 use super::output::{print_json, warn_of_silent};
 use super::{print_error, print_line};
+use ottla_admin::refusals::RefusedRequest;
 use ottla_base::phrases::{counted, printable, time_span};
-use ottla_facts::refusals::RefusedRequest;
 
 const EXAMPLES: &str = "\
 Examples:

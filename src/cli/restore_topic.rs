@@ -10,9 +10,9 @@ use super::client::{ClientArgs, run_client};
 use super::offline_keys::{KeyRingArgs, LoadConfig};
 use super::progress::with_progress;
 use super::{print_error, print_line, refuse};
+use ottla_admin::orders::OrderPageInquiry;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_orders;
-use ottla_facts::orders::OrderPageInquiry;
 use ottla_offline::{TopicBackup, leave_out_order};
 use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 

@@ -7,9 +7,9 @@ use clap::Args;
 use super::client::{ClientArgs, run_command};
 use super::output::print_json;
 use super::print_line;
+use ottla_admin::damage::SkipDamaged;
 use ottla_base::ids::PartitionIndex;
 use ottla_client::{ClientError, Destination};
-use ottla_facts::damage::SkipDamaged;
 
 /// Give up the damaged records of a partition, so that consumers can read past them.
 ///

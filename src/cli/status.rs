@@ -9,10 +9,10 @@ use super::client::{ClientArgs, run_command};
 use super::output::{print_json, print_table};
 use super::print_line;
 use super::tier_view::print_tier;
+use ottla_admin::nodes::QuorumFacts;
+use ottla_admin::upgrade::UpgradeStatus;
 use ottla_base::phrases::{byte_size, counted, grouped, printable, time_span};
 use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, StatusSource, TierOverview, disk_state};
-use ottla_facts::nodes::QuorumFacts;
-use ottla_facts::upgrade::UpgradeStatus;
 use ottla_tools::balancing::BalancingOrders;
 use ottla_tools::upgrade;
 

@@ -9,10 +9,10 @@ use super::client::{ClientArgs, run_command};
 use super::output::confirm;
 use super::print_line;
 use super::progress::ProgressLine;
+use ottla_admin::tier::RebuildTier;
 use ottla_base::ids::BrokerId;
 use ottla_base::phrases::counted;
 use ottla_client::Destination;
-use ottla_facts::tier::RebuildTier;
 
 const POLL_PAUSE: Duration = Duration::from_millis(300);
 

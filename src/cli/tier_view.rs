@@ -4,10 +4,10 @@ use std::cmp::Reverse;
 
 use super::output::print_table;
 use super::print_line;
+use ottla_admin::tier::{BucketFacts, TierMode, TierSizes};
 use ottla_base::ids::internal_topics;
 use ottla_base::phrases::{byte_size, counted, printable, time_span};
 use ottla_client::facts::TierOverview;
-use ottla_facts::tier::{BucketFacts, TierMode, TierSizes};
 
 /// So many topics are listed, the largest first.
 const TOPICS_MAX: usize = 20;

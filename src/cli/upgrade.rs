@@ -7,11 +7,11 @@ use clap::{Args, Subcommand};
 use super::client::{ClientArgs, run_command};
 use super::output::{print_json, print_table};
 use super::print_line;
+use ottla_admin::upgrade::UpgradeStatus;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_base::version::OTTLA_VERSION;
 use ottla_client::KafkaClient;
-use ottla_facts::upgrade::UpgradeStatus;
 use ottla_metadata::gate::levels::NodeLevels;
 use ottla_tools::upgrade;
 

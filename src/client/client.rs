@@ -14,8 +14,8 @@ use crate::retry::{RetryPolicy, is_retriable};
 use crate::routes::{Destination, Routes};
 use crate::transport::Transport;
 use crate::versions::{Negotiator, Versions};
+use ottla_admin::framing::INQUIRY_API;
 use ottla_base::env::Env;
-use ottla_facts::framing::INQUIRY_API;
 use ottla_peer::{Address, Connector};
 
 /// Kafka's `request.timeout.ms`.

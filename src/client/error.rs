@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use kafka_protocol::protocol::StrBytes;
 
+use ottla_admin::framing::INQUIRY_API;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex};
-use ottla_facts::framing::INQUIRY_API;
 use ottla_peer::{Address, PeerFailed};
 use ottla_wire::schema;
 

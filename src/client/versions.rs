@@ -16,9 +16,9 @@ use parking_lot::Mutex;
 use crate::error::{BrokerAddress, ClientError, Refusal};
 use crate::text::text;
 use crate::transport::{EncodedRequest, Transport};
+use ottla_admin::framing::{INQUIRING_SOFTWARE, INQUIRY_API};
 use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
-use ottla_facts::framing::{INQUIRING_SOFTWARE, INQUIRY_API};
 use ottla_peer::{Address, PeerFailed};
 use ottla_wire::{bridge, guard, schema};
 

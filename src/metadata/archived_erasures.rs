@@ -1,7 +1,7 @@
 //! Reads an erasure back from the facts that the archive of completed orders holds. Pure.
 
+use ottla_admin::orders::{OrderAction, OrderFacts, from_hex};
 use ottla_base::ids::KafkaUuid;
-use ottla_facts::orders::{OrderAction, OrderFacts, from_hex};
 use ottla_image::orders::{Order, OrderKind};
 
 /// The order in a record of the archive, if it erases records and can be read.

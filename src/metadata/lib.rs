@@ -58,8 +58,8 @@ pub use mirror_notes::{
     mirrored_copies, mirrors_without_secrets,
 };
 pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
+pub use ottla_admin::orders::OrderWork;
 pub use ottla_base::meta_store::{MemoryStore, MetaStore, StoreWrite};
-pub use ottla_facts::orders::OrderWork;
 pub use ottla_image::acls::Acls;
 pub use ottla_image::acls::{memory_of_acls, memory_of_new_acl};
 pub use ottla_image::balancing::{is_own_move, own_moves, removed_incarnation};

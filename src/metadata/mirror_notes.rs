@@ -7,8 +7,8 @@ use std::ops::Range;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
+use ottla_admin::mirrors::{FailbackPhase, MirrorSource, MirrorState, TopicPatterns};
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, ProducerId, WallMillis};
-use ottla_facts::mirrors::{FailbackPhase, MirrorSource, MirrorState, TopicPatterns};
 use ottla_image::ClusterImage;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::{ResourceKind, Settings};

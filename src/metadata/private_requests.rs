@@ -24,11 +24,11 @@ use crate::controller_connections::MESSAGE_MARK;
 use crate::gate::features::{BALANCING, ERASURE, GatedFeature, MIRRORING, TIERING};
 use crate::local_gate::{check_features, is_controller_ungated};
 use crate::node::{Metadata, NodeRole};
+use ottla_admin::balancing::{BalancingInquiry, BalancingReport};
+use ottla_admin::orders::OrderWork;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, Offset};
-use ottla_facts::balancing::{BalancingInquiry, BalancingReport};
-use ottla_facts::orders::OrderWork;
 use ottla_wire::PRIVATE_API;
 
 const TIMEOUT: Duration = Duration::from_secs(15);

@@ -27,9 +27,9 @@ use parking_lot::Mutex;
 pub use link::MirrorParts;
 
 use link::{MirrorLink, MirrorStatus, OwnedTask};
+use ottla_admin::mirrors::{MirrorOrder, MirrorSource, MirrorsReport};
 use ottla_base::env::spawn_vital;
 use ottla_base::error::ApiError;
-use ottla_facts::mirrors::{MirrorOrder, MirrorSource, MirrorsReport};
 use ottla_metadata::{ClusterImage, MirrorDefinition};
 
 /// The mirrors as one broker runs them.

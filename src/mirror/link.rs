@@ -12,11 +12,11 @@ use tokio::time::Instant;
 
 use crate::copying::progress::PartitionCopy;
 use crate::settings::MirrorSettings;
+use ottla_admin::mirrors::MirrorNotice;
 use ottla_base::env::{Env, spawn_vital};
 use ottla_base::ids::TopicIdPartition;
 use ottla_client::{KafkaClient, RetryPolicy};
 use ottla_config::Config;
-use ottla_facts::mirrors::MirrorNotice;
 use ottla_metadata::{Metadata, MirrorChange, MirrorDefinition, MirrorOutcome};
 use ottla_partitions::Partitions;
 

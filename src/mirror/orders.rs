@@ -8,11 +8,11 @@ use crate::patterns::NameChoice;
 use crate::settings::MirrorSettings;
 use crate::source::SourceView;
 use crate::syncing::note_older_denials;
+use ottla_admin::mirrors::{FailbackPhase, MirrorAction, MirrorOrder, MirrorSource, MirrorState, TopicPatterns};
+use ottla_admin::standby::{TakenTopic, Takeover, TakeoverInquiry};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, check_topic_name};
 use ottla_client::Destination;
-use ottla_facts::mirrors::{FailbackPhase, MirrorAction, MirrorOrder, MirrorSource, MirrorState, TopicPatterns};
-use ottla_facts::standby::{TakenTopic, Takeover, TakeoverInquiry};
 use ottla_metadata::{MirrorChange, MirrorDefinition, MirrorEdit, MirroredTopic, edit_mirror};
 
 /// Shorter than the timeout of the client that gives the order.

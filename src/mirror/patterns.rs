@@ -2,8 +2,8 @@
 
 use regex::{RegexSet, RegexSetBuilder};
 
+use ottla_admin::mirrors::TopicPatterns;
 use ottla_client::migration::{INTERNAL_PATTERN, is_connect_state};
-use ottla_facts::mirrors::TopicPatterns;
 use ottla_security::acl::Acl;
 
 /// Names that match one expression of a list as a whole, and none of another.

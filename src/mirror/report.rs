@@ -4,12 +4,12 @@ use std::sync::atomic::Ordering;
 
 use crate::link::{MirrorParts, MirrorStatus, SyncStatus};
 use crate::settings::BOOTSTRAP_SERVERS;
-use ottla_base::ids::{PartitionIndex, TopicIdPartition};
-use ottla_config::TopicSettings;
-use ottla_facts::mirrors::{
+use ottla_admin::mirrors::{
     MirrorFacts, MirrorProgress, MirrorState, MirrorSyncFacts, MirroredPartitionFacts, MirroredTopicFacts,
     RetentionForecast,
 };
+use ottla_base::ids::{PartitionIndex, TopicIdPartition};
+use ottla_config::TopicSettings;
 use ottla_metadata::{ClusterImage, Failback, MirrorDefinition, MirroredTopic, ResourceKind, Topic};
 use ottla_partitions::retention_forecast;
 

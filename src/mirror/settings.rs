@@ -7,13 +7,13 @@ use std::io;
 use std::time::Duration;
 
 use crate::patterns::{AclChoice, NameChoice};
+use ottla_admin::mirrors::MirrorSource;
 use ottla_base::env::Env;
-use ottla_bucket::with_iam_login;
 use ottla_client::{Address, BrokerAddress, Connector, KafkaClient, RetryPolicy};
 use ottla_config::{ClientSettings, Config};
-use ottla_facts::mirrors::MirrorSource;
 use ottla_security::aws_iam;
 use ottla_security::listeners::OutgoingSecurity;
+use ottla_tier_store::with_iam_login;
 
 pub const BOOTSTRAP_SERVERS: &str = "bootstrap.servers";
 const REPLICATION_FACTOR: &str = "replication.factor";

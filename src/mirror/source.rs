@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use crate::link::{MirrorLink, MirrorParts};
+use ottla_admin::mirrors::MembershipInquiry;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, PartitionIndex, TopicId};
 use ottla_client::{Address, BrokerAddress, Destination, KafkaClient};
-use ottla_facts::mirrors::MembershipInquiry;
 use ottla_metadata::MirroredTopic;
 
 /// One answer to Metadata.

@@ -37,9 +37,9 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
-use ottla_packs::TierWork;
 use ottla_peer::{Address, Connector, Peer, PeerFailed};
 use ottla_storage::producers::Producers;
+use ottla_tier_format::TierWork;
 
 /// When partitions are added, the request under way is abandoned if it takes longer than this, and this much more for
 /// each of its partitions: the next one has to list them all again.

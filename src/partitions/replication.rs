@@ -20,7 +20,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
 use ottla_config::Config;
 use ottla_metadata::Metadata;
-use ottla_packs::Tier;
+use ottla_tier_format::Tier;
 
 /// Counters of replication since the start; each as the metric of its name.
 #[derive(Default)]

@@ -7,7 +7,7 @@ use arc_swap::ArcSwap;
 use super::replication_quota::ReplicationQuota;
 use ottla_config::Config;
 use ottla_metadata::Metadata;
-use ottla_packs::Tier;
+use ottla_tier_format::Tier;
 
 /// The tier, and the way to its manifest.
 pub(super) struct TierAccess {

@@ -10,8 +10,6 @@ use std::sync::Arc;
 use ottla_api::supported_features;
 use ottla_base::env::Env;
 use ottla_base::ids::{ClusterId, KafkaUuid};
-use ottla_bucket::Bucket;
-use ottla_bucket::object_store::ObjectStore;
 use ottla_config::{BrokerSettings, Config};
 use ottla_encryption::{EncryptedStore, KeyRing, KeySettings, MemoryRing, RingPlace, RootKeys};
 use ottla_metadata::{MemoryStore, MetaStore, MetadataRecord, write_bootstrap};
@@ -20,6 +18,8 @@ use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken, op
 use ottla_storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
 use ottla_storage::meta_store::RocksMetaStore;
 use ottla_storage::survey::{Survey, UNFINISHED_IMPORT};
+use ottla_tier_store::Bucket;
+use ottla_tier_store::object_store::ObjectStore;
 
 /// Opened disks.
 pub(super) struct Disks {

@@ -54,12 +54,12 @@ use ottla_config::{BrokerSettings, Config, Loaded};
 use ottla_coordinator::{CoordinatorOptions, GroupCoordinator, ShareCoordinator, TransactionCoordinator};
 use ottla_encryption::fingerprints;
 use ottla_erasure::Eraser;
-use ottla_http::{Collector, Health, broker_state};
 use ottla_metadata::gate::capabilities::{Capability, declarations, root_key_declaration};
 use ottla_metadata::{
     BrokerProfile, ControllerSettings, Endpoint, FeatureRanges, MetaStore, Metadata, MetadataOptions, QuorumInquiry,
     ResourceKind, Rules, SettingMap, TokenLifetimes, TopicDefaults, read_bootstrap,
 };
+use ottla_monitoring::{Collector, Health, broker_state};
 use ottla_network::{Listeners, Network, NetworkLimits, dispatch_to};
 use ottla_partitions::{
     Cleaner, DirectoryReports, DiskCare, DiskWatch, IsrChanges, Moves, Partitions, Reconciler, ReplicationContext,
@@ -633,7 +633,7 @@ async fn serve_metrics(env: &Env, config: &Config, collector: &Arc<Collector>) -
     match env.net().bind(host.trim_matches(['[', ']']), port).await {
         Ok(listener) => {
             let address = listener.local_addr().map_err(|failure| format!("{KEY}={wanted}: {failure}"))?;
-            spawn_vital(env, "metrics listener", ottla_http::serve(env.clone(), listener, collector.clone()));
+            spawn_vital(env, "metrics listener", ottla_monitoring::serve(env.clone(), listener, collector.clone()));
             Ok(Some(address))
         }
         // A second broker on one machine must not fail because of the default port.

@@ -5,11 +5,11 @@ use std::sync::Arc;
 use crate::restored;
 use ottla_api::Services;
 use ottla_base::error::ApiError;
-use ottla_bucket::Bucket;
 use ottla_metadata::tier::{TierOwner, TierStanding};
 use ottla_metadata::{ManifestChange, TierChange, change_manifest};
-use ottla_packs::{Packs, Tier};
 use ottla_tier::TierParts;
+use ottla_tier_format::{Packs, Tier};
+use ottla_tier_store::Bucket;
 
 /// Readers of the tier get a sixteenth of the memory limit, within these bounds.
 const CACHE_BYTES: (usize, usize) = (16 << 20, 256 << 20);

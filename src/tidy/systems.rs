@@ -50,7 +50,7 @@ fn unportable(files: &SourceFiles) -> Vec<String> {
 fn only_the_linux_form_names_what_only_linux_has() {
     assert_none(&unportable(&production(&sources())));
     for (file, code, complaints) in [
-        ("src/http/collect.rs", "read(\"/proc/self/io\")", 1),
+        ("src/monitoring/collect.rs", "read(\"/proc/self/io\")", 1),
         ("src/base/system/portable.rs", "#[cfg(target_os = \"macos\")]", 1),
         ("src/storage/durable.rs", "rustix::fs::fsync(file)", 1),
         (SYSTEM, "#[cfg(target_os = \"linux\")] libc::O_DIRECT", 1),

@@ -22,7 +22,7 @@ use ottla_metadata::fields::FieldWriter;
 use ottla_metadata::orders::with_archived;
 use ottla_metadata::tier::{PackId, PackState, RemoteKind, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, ClusterRecord, ManifestChange};
-use ottla_packs::{RestorePointName, TierError};
+use ottla_tier_format::{RestorePointName, TierError};
 use wanted::{AdoptionSources, WantedManifest};
 
 const TABLES_AT_ONCE: usize = 32;

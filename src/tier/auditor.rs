@@ -14,7 +14,7 @@ use ottla_base::phrases::counted;
 use ottla_encryption::RootKeys;
 use ottla_metadata::tier::{MISSING_PACK, PackId, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, OrderKind, OrderState, OrderWork, awaited_by};
-use ottla_packs::{TierError, TierWork};
+use ottla_tier_format::{TierError, TierWork};
 
 /// The bucket is audited at a new claim, and then once in so many intervals of restore points.
 const POINTS_PER_AUDIT: u32 = 288;

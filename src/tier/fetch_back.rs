@@ -10,9 +10,9 @@ use crate::tier_parts::TierParts;
 use ottla_base::ids::{Offset, TopicIdPartition};
 use ottla_metadata::orders::erasures_in_tier;
 use ottla_metadata::tier::{Run, indexes_of};
-use ottla_packs::{RunHead, RunQuery, TierError, TierWork};
 use ottla_partitions::{Partition, next_offset_to_fetch_back};
 use ottla_records::BatchHeader;
+use ottla_tier_format::{RunHead, RunQuery, TierError, TierWork};
 
 const PARTITIONS_AT_ONCE: usize = 4;
 const BLOCKS_AT_ONCE: usize = 4;

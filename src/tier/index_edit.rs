@@ -11,7 +11,7 @@ use ottla_metadata::tier::{
     FirstRun, IndexSummary, IndexedSpan, PackId, RemoteKind, Run, TierManifest, indexes_of, topic_bit,
 };
 use ottla_metadata::{IndexCommit, SpanChange};
-use ottla_packs::{IndexContents, IndexedLog, IndexedPack, cut_runs};
+use ottla_tier_format::{IndexContents, IndexedLog, IndexedPack, cut_runs};
 
 /// Packs of the image with all their live runs, which are the oldest ones of their logs there.
 #[derive(Default)]

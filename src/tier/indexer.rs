@@ -22,7 +22,7 @@ use ottla_base::ids::{Offset, TopicId, TopicIdPartition, WallMillis};
 use ottla_config::{TopicSettings, later_settings};
 use ottla_metadata::tier::{FirstRun, IndexSummary, MISSING_PACK, PackId, RemoteKind, indexes_of, topic_bit};
 use ottla_metadata::{ClusterImage, LogChange, ManifestChange, TierChange};
-use ottla_packs::{IndexContents, PACK_BYTES, PackWriter, RunQuery, TierError};
+use ottla_tier_format::{IndexContents, PACK_BYTES, PackWriter, RunQuery, TierError};
 
 /// Runs are moved once the image has one part in this many more than it should.
 const EXCESS_SHARE: usize = 4;

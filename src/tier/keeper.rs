@@ -19,7 +19,7 @@ use ottla_base::ids::KafkaUuid;
 use ottla_base::sabotage;
 use ottla_metadata::tier::{Pack, PackId, PackState, TierKey, TierStanding, indexes_of};
 use ottla_metadata::{ClusterImage, Order, OrderKind, TierChange, earlier_ids};
-use ottla_packs::{TierError, TierWork};
+use ottla_tier_format::{TierError, TierWork};
 
 /// A begun pack is abandoned after two delays, and at the earliest after this or so many rounds.
 const BEGUN_MIN: Duration = Duration::from_secs(20);

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use crate::tier_parts::TierParts;
 use ottla_metadata::ClusterImage;
 use ottla_metadata::gate::capabilities::has_root_key_everywhere;
-use ottla_packs::{RootKeyUse, TierError};
+use ottla_tier_format::{RootKeyUse, TierError};
 
 /// Writes the keys that the bucket has lost from this broker's memory again. Returns a failure if it has none of one.
 pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, TierError> {

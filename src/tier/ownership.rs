@@ -16,7 +16,7 @@ use ottla_base::ids::{KafkaUuid, WallMillis};
 use ottla_base::phrases::time_span;
 use ottla_metadata::tier::{TierNote, TierOwner, TierStanding};
 use ottla_metadata::{ClusterImage, ManifestChange, TierChange};
-use ottla_packs::{RestorePointName, TierError, TierWork};
+use ottla_tier_format::{RestorePointName, TierError, TierWork};
 
 /// An owner that has written no restore point for so many of its intervals, and at least for this time, has stopped.
 const SILENT_INTERVALS: i64 = 3;

@@ -10,7 +10,7 @@ use ottla_base::ids::TopicId;
 use ottla_encryption::DataKey;
 use ottla_metadata::tier::TierKey;
 use ottla_metadata::{ClusterImage, OrderKind, ResourceKind};
-use ottla_packs::TierError;
+use ottla_tier_format::TierError;
 
 /// The keys that one task writes with.
 #[derive(Default)]

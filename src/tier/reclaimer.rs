@@ -22,7 +22,7 @@ use ottla_base::ids::WallMillis;
 use ottla_base::phrases::time_span;
 use ottla_metadata::tier::{Pack, PackId, PackState, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, ManifestChange};
-use ottla_packs::{TierError, TierWork};
+use ottla_tier_format::{TierError, TierWork};
 
 /// So many delays pass before a pack is rewritten because half of it is dead.
 const HALF_DEAD_DELAYS: u32 = 6;

@@ -17,7 +17,7 @@ use ottla_metadata::tier::{PackId, TierNote};
 use ottla_metadata::{
     ClusterImage, ManifestChange, MetadataRecord, ResourceKind, all_settings, mirrors_without_secrets,
 };
-use ottla_packs::{RestorePoint, RestorePointName, TierError};
+use ottla_tier_format::{RestorePoint, RestorePointName, TierError};
 
 /// Besides the newest few, the first point of each of so many parts of the retention is kept.
 const KEPT_PARTS: i64 = 12;

@@ -9,7 +9,7 @@ use ottla_base::ids::TopicId;
 use ottla_config::TopicSettings;
 use ottla_metadata::ClusterImage;
 use ottla_metadata::tier::{MISSING_PACK, PackId, RemoteId, RemoteKind, Run, TierManifest};
-use ottla_packs::{BLOCK_BYTES, RunLimits};
+use ottla_tier_format::{BLOCK_BYTES, RunLimits};
 
 /// Runs below a block are merged once there are so many in a row: those of a day, if each took an hour.
 const MERGED_RUNS_MIN: usize = 24;

@@ -18,8 +18,8 @@ use ottla_base::env::BoxFuture;
 use ottla_metadata::orders::erasures_in_tier;
 use ottla_metadata::tier::{PackId, RemoteKind, Run};
 use ottla_metadata::{ClusterImage, RunRewrite};
-use ottla_packs::{PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, WrittenRun};
 use ottla_records::{BatchHeader, RemovedRecords};
+use ottla_tier_format::{PACK_BYTES, PackWriter, RunPlan, RunWriter, TierError, WrittenRun};
 
 const PACKS_PER_ROUND: usize = 8;
 const GROUPS_PER_PACK: usize = 5000;

@@ -12,8 +12,8 @@ use crate::tier_parts::TierParts;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use ottla_metadata::tier::{PackId, Run, topic_bit};
 use ottla_metadata::{ClusterImage, Order, deleted_names, earlier_ids};
-use ottla_packs::TierError;
 use ottla_records::{Erasure, Erasures};
+use ottla_tier_format::TierError;
 
 /// Runs are read together if no more than this lies between them, up to the second size.
 const GAP_BYTES_MAX: u32 = 256 << 10;

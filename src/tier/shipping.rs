@@ -9,7 +9,7 @@ use crate::tier_parts::TierParts;
 use ottla_base::error::ErrorCode;
 use ottla_metadata::tier::PackId;
 use ottla_metadata::{ClusterImage, RunRewrite, TierChange, Upload};
-use ottla_packs::{PackWriter, TierError};
+use ottla_tier_format::{PackWriter, TierError};
 
 /// A pack whose PUT is under way.
 pub struct Shipment {

@@ -16,8 +16,8 @@ use ottla_metadata::gate::capabilities::Capability;
 use ottla_metadata::gate::levels::finalized_level;
 use ottla_metadata::tier::{Pack, PackId};
 use ottla_metadata::{ClusterImage, ManifestChange, Metadata, ResourceKind, TierChange, change_manifest};
-use ottla_packs::{Packs, Tier, TierError, TierWork};
 use ottla_partitions::Partitions;
+use ottla_tier_format::{Packs, Tier, TierError, TierWork};
 
 const DEFAULT_DELETE_DELAY: Duration = Duration::from_secs(600);
 /// With a lower delay than that, restore points are kept for so many delays.

@@ -21,8 +21,8 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::LeaderEpoch;
 use ottla_metadata::tier::{RemoteId, RemoteKind};
 use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
-use ottla_packs::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunLimits, RunPlan, RunWriter, TierError, TierWork};
 use ottla_partitions::{Partition, UploadRange};
+use ottla_tier_format::{BLOCK_BYTES, PACK_BYTES, PackWriter, RunLimits, RunPlan, RunWriter, TierError, TierWork};
 
 const PARTITION_BYTES_PER_ROUND: u64 = 4 * PACK_BYTES as u64;
 const CHANGES_AT_ONCE: usize = 5000;

@@ -7,9 +7,9 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
+use ottla_admin::orders::{OrderAction, OrderFacts, OrderWork};
 use ottla_base::phrases::{counted, grouped, printable};
 use ottla_base::timestamps::timestamp_text;
-use ottla_facts::orders::{OrderAction, OrderFacts, OrderWork};
 
 const COPIES: &str = "what consumers have read, and other topics or clusters: dead letters, changelogs, mirrors";
 const MEMORY: &str = "the memory of a running broker, its swap and its core dumps";

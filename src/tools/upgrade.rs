@@ -4,9 +4,9 @@ use kafka_protocol::messages::UpdateFeaturesRequest;
 use kafka_protocol::messages::update_features_request::FeatureUpdateKey;
 use kafka_protocol::protocol::StrBytes;
 
+use ottla_admin::upgrade::{UpgradeInquiry, UpgradeStatus};
 use ottla_base::version::OTTLA_VERSION;
 use ottla_client::{ClientError, Destination, KafkaClient, Refusal};
-use ottla_facts::upgrade::{UpgradeInquiry, UpgradeStatus};
 
 /// The newest status that any broker knows, with the version of each broker that responds.
 pub async fn status(client: &KafkaClient) -> Result<UpgradeStatus, ClientError> {

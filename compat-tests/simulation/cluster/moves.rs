@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use ottla::ids::{BrokerId, TopicIdPartition};
 use ottla::metadata::{ClusterImage, PartitionRegistration, ResourceKind, is_own_move};
-use ottla_facts::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
+use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
 
 use super::balancing::GONE_MS;
 use crate::checkers::{TopicPartition, Verdict, ensure};

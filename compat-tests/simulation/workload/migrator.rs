@@ -18,7 +18,7 @@ use ottla::client::{Address, Connector, Destination, KafkaClient, PartitionName,
 use ottla::env::Env;
 use ottla::metadata::MirroredTopic;
 use ottla::records::BatchBuilder;
-use ottla_facts::mirrors::{MirrorAction, MirrorOrder, MirrorSource, TopicPatterns};
+use ottla_admin::mirrors::{MirrorAction, MirrorOrder, MirrorSource, TopicPatterns};
 
 use super::admin::{allow_internal_topics, create, create_as, elect, reassign_to};
 use super::committer::{Membership, commit, find_coordinator};

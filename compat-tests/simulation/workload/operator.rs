@@ -9,7 +9,7 @@ use kafka_protocol::messages::create_topics_request::{CreatableReplicaAssignment
 use kafka_protocol::messages::incremental_alter_configs_request::{AlterConfigsResource, AlterableConfig};
 use kafka_protocol::messages::{BrokerId as WireBrokerId, IncrementalAlterConfigsRequest};
 use ottla::ids::BrokerId;
-use ottla_facts::balancing::{BALANCE_ONCE, BALANCE_ONCE_FACTOR, DRAIN_BROKERS};
+use ottla_admin::balancing::{BALANCE_ONCE, BALANCE_ONCE_FACTOR, DRAIN_BROKERS};
 use rand::Rng;
 use rand::seq::{IndexedRandom, IteratorRandom};
 

@@ -5,12 +5,12 @@ use kafka_protocol::messages::produce_response::TopicProduceResponse;
 
 use super::reason_of;
 use crate::context::Context;
+use ottla_admin::refusals::RefusalRemedy;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::PartitionIndex;
 use ottla_base::phrases::{counted, grouped};
 use ottla_broker::facts::refusals::RefusalGrounds;
 use ottla_broker::facts::remedies::flag;
-use ottla_facts::refusals::RefusalRemedy;
 use ottla_metadata::Topic;
 use ottla_partitions::{AppendRefused, Partition};
 use ottla_records::BatchHeader;

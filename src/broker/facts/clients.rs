@@ -15,8 +15,8 @@ use tokio::time::Instant;
 
 use super::remedies::NAME_BYTES_MAX;
 use crate::principal::Principal;
+use ottla_admin::clients::ClientChannel;
 use ottla_base::ids::{TopicId, WallMillis};
-use ottla_facts::clients::ClientChannel;
 use ottla_security::acl::ResourceType;
 
 const CONNECTIONS_MAX: usize = 20_000;

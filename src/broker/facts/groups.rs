@@ -16,6 +16,10 @@ use super::rebalances::explained;
 use super::unread::UnreadLookups;
 use crate::handles::BrokerHandles;
 use crate::share::ShareOffsets;
+use ottla_admin::group_pages::{GroupPage, GroupPageInquiry};
+use ottla_admin::groups::{
+    CoordinatedGroups, FindUnread, GroupFacts, GroupOverview, GroupPartitionLag, RECENT_REBALANCES_MS, UnreadRecords,
+};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics::CONSUMER_OFFSETS;
@@ -23,10 +27,6 @@ use ottla_base::ids::{BrokerId, PartitionIndex, TopicIdPartition, TopicName, Wal
 use ottla_client::{Destination, KafkaClient, RetryPolicy};
 use ottla_coordinator::GroupCoordinator;
 use ottla_coordinator::group::{GroupId, GroupStanding, OffsetPace, PacedOffset, ReadGroupStandings};
-use ottla_facts::group_pages::{GroupPage, GroupPageInquiry};
-use ottla_facts::groups::{
-    CoordinatedGroups, FindUnread, GroupFacts, GroupOverview, GroupPartitionLag, RECENT_REBALANCES_MS, UnreadRecords,
-};
 use ottla_metadata::Metadata;
 
 /// For each of the three steps of a question: the shards, the share coordinators, the leaders.

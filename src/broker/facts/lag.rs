@@ -2,9 +2,9 @@
 //!
 //! Invariant: a sum is known only if all of its parts are.
 
+use ottla_admin::groups::{GroupLag, LagTrend, UnreadRecords};
 use ottla_base::ids::Offset;
 use ottla_coordinator::group::OffsetPace;
-use ottla_facts::groups::{GroupLag, LagTrend, UnreadRecords};
 
 /// Paces that differ by less than this share of the faster one are the same.
 const STEADY_SHARE: f64 = 0.1;

@@ -1,4 +1,4 @@
-//! What this broker remembers in order to answer the questions of [`ottla_facts`].
+//! What this broker remembers in order to answer the questions of [`ottla_admin`].
 //!
 //! Invariant: every table is in memory, is bounded in entries and in bytes, and starts empty with the process.
 

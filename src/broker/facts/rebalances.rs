@@ -1,8 +1,8 @@
 //! A coordinator's entry of a rebalance, as the answer to a question has it. Pure.
 
+use ottla_admin::groups::{Rebalance, RebalanceMember};
 use ottla_base::phrases::counted;
 use ottla_coordinator::group::{GroupRebalance, MemberLabel, RebalanceTrigger};
-use ottla_facts::groups::{Rebalance, RebalanceMember};
 
 pub(super) fn explained(entry: &GroupRebalance) -> Rebalance {
     let headline = entry.headline();

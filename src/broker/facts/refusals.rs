@@ -17,9 +17,9 @@ use super::remedies::{NAME_BYTES_MAX, clipped};
 use crate::audit_limit::AuditLimit;
 use crate::authorizer::Requester;
 use crate::principal::Principal;
+use ottla_admin::refusals::{RefusalRemedy, RefusedRequest};
 use ottla_base::env::Env;
 use ottla_base::ids::WallMillis;
-use ottla_facts::refusals::{RefusalRemedy, RefusedRequest};
 use ottla_security::acl::{Requirement, ResourceType};
 
 const ROWS_MAX: usize = 1000;

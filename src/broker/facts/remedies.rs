@@ -6,8 +6,8 @@
 //! certain, there is none.
 
 use crate::authorizer::Requester;
+use ottla_admin::refusals::RefusalRemedy;
 use ottla_base::phrases::shell_word;
-use ottla_facts::refusals::RefusalRemedy;
 use ottla_security::acl::{Acl, Operation, PatternType, Permission, ResourceType, WILDCARD};
 
 /// The longest name that is kept whole; above that of a topic.

@@ -12,10 +12,10 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use ottla_admin::groups::UnreadRecords;
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_coordinator::group::OffsetPace;
-use ottla_facts::groups::UnreadRecords;
 use ottla_partitions::{Isolation, LogOffsets, OffsetReader, Partition, Partitions, ReadRequest};
 use ottla_records::{BatchHeader, Codec};
 

@@ -12,9 +12,9 @@ use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::routes::Destination;
 use crate::text::text;
+use ottla_admin::nodes::{QuorumFacts, QuorumMemberFacts};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid};
-use ottla_facts::nodes::{QuorumFacts, QuorumMemberFacts};
 
 /// A member of Kafka's quorum fetches twice a second.
 const MEMBER_SILENCE_MS: i64 = 5000;

@@ -9,10 +9,10 @@ use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::retry::is_retriable;
 use crate::routes::Destination;
+use ottla_admin::framing::{AnswerHead, INQUIRY_API, join_question};
+use ottla_admin::{Gathered, Inquiry, SilentNode};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
-use ottla_facts::framing::{AnswerHead, INQUIRY_API, join_question};
-use ottla_facts::{Gathered, Inquiry, SilentNode};
 use ottla_peer::PeerFailed;
 
 /// How long [`KafkaClient::ask_all`] waits for a broker.

@@ -4,8 +4,8 @@ use serde::Serialize;
 
 use crate::client::KafkaClient;
 use crate::error::ClientError;
-use ottla_facts::SilentNode;
-use ottla_facts::clients::{ClientsInquiry, ConnectedClient};
+use ottla_admin::SilentNode;
+use ottla_admin::clients::{ClientsInquiry, ConnectedClient};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ConnectedClients {

@@ -8,10 +8,10 @@ use super::asking::question;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::{CoordinatorType, Destination};
+use ottla_admin::group_pages::{GroupCounts, GroupPage, GroupPageInquiry};
+use ottla_admin::groups::{GroupFacts, GroupOverview, InspectGroup, ListGroupOverviews};
+use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::BrokerId;
-use ottla_facts::group_pages::{GroupCounts, GroupPage, GroupPageInquiry};
-use ottla_facts::groups::{GroupFacts, GroupOverview, InspectGroup, ListGroupOverviews};
-use ottla_facts::{Gathered, SilentNode};
 
 /// The most rows that are requested from one broker at a time.
 const ROWS_A_REQUEST: usize = 20_000;

@@ -7,9 +7,9 @@ use serde::Serialize;
 
 use crate::client::KafkaClient;
 use crate::error::ClientError;
+use ottla_admin::loads::{PartitionLoad, PartitionLoadsInquiry, TopicLoad, TopicLoadsInquiry};
+use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::PartitionIndex;
-use ottla_facts::loads::{PartitionLoad, PartitionLoadsInquiry, TopicLoad, TopicLoadsInquiry};
-use ottla_facts::{Gathered, SilentNode};
 
 /// Fewer records than this fall unevenly by chance.
 pub(super) const RECORDS_TO_JUDGE: f64 = 100.0;

@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use crate::client::KafkaClient;
 use crate::error::ClientError;
-use ottla_base::ids::Offset;
-use ottla_facts::mirrors::{
+use ottla_admin::mirrors::{
     MirrorFacts, MirrorState, MirroredPartitionFacts, MirroredTopicFacts, MirrorsInquiry, MirrorsReport,
 };
-use ottla_facts::{Gathered, SilentNode};
+use ottla_admin::{Gathered, SilentNode};
+use ottla_base::ids::Offset;
 
 /// The states are those of the broker with the newest metadata; the progress is that of each leader.
 #[derive(Clone, Debug, Serialize)]
@@ -98,7 +98,7 @@ fn complete(mirror: &mut MirrorFacts, other: MirrorFacts) {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_facts::mirrors::MirrorProgress;
+    use ottla_admin::mirrors::MirrorProgress;
 
     /// A report of one topic, from a broker that leads the partitions with a lag.
     fn report(metadata_offset: Offset, state: MirrorState, lags: [Option<i64>; 2]) -> (i32, MirrorsReport) {

@@ -1,4 +1,4 @@
-//! Asks brokers what they know beyond Kafka's APIs ([`ottla_facts`]), and joins their answers.
+//! Asks brokers what they know beyond Kafka's APIs ([`ottla_admin`]), and joins their answers.
 //!
 //! Invariant: a question goes only to a broker whose ApiVersions names the private API, so never to Kafka.
 
@@ -23,7 +23,7 @@ pub use hot_keys::{FrequentKey, HotKeys};
 pub use loads::{PartitionLoads, PartitionSkew, TopicLoads, percent};
 pub use mirrors::{ClusterMirrors, MirrorFigures};
 pub use orders::{GivenOrder, all_orders};
-pub use ottla_facts::loads::{PartitionLoad, TopicLoad};
+pub use ottla_admin::loads::{PartitionLoad, TopicLoad};
 pub use problems::{ClusterGrade, ClusterProblem, NodeOverview, NodeStanding, ProblemSubject, disk_state};
 pub use refusals::ClusterRefusals;
 pub use tier::TierOverview;

@@ -5,11 +5,11 @@ use std::time::Duration;
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::Destination;
-use ottla_base::ids::KafkaUuid;
-use ottla_facts::orders::{
+use ottla_admin::orders::{
     GiveOrder, KeysInquiry, NodeKeys, OrderAction, OrderList, OrderPageInquiry, OrdersInquiry, to_hex,
 };
-use ottla_facts::{Gathered, SilentNode};
+use ottla_admin::{Gathered, SilentNode};
+use ottla_base::ids::KafkaUuid;
 use ottla_records::key_hash;
 
 /// How long a new order may take to reach the brokers that answer.

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 
 use serde::Serialize;
 
-use ottla_base::phrases::{byte_size, counted};
-use ottla_facts::nodes::{
+use ottla_admin::nodes::{
     ClusterSurvey, DiskFacts, NodeCondition, NodeFacts, SurveyedBroker, TroubledPartition, TroubledPartitions,
 };
+use ottla_base::phrases::{byte_size, counted};
 
 /// A disk is nearly full below both: this part of its size, and so many bytes.
 const FREE_SHARE_MIN: f64 = 0.05;

@@ -6,8 +6,8 @@ use serde::Serialize;
 
 use crate::client::KafkaClient;
 use crate::error::ClientError;
-use ottla_facts::SilentNode;
-use ottla_facts::refusals::{RefusalsInquiry, RefusedRequest};
+use ottla_admin::SilentNode;
+use ottla_admin::refusals::{RefusalsInquiry, RefusedRequest};
 
 #[derive(Clone, Debug, Serialize)]
 pub struct ClusterRefusals {

@@ -15,9 +15,9 @@ use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::retry::{RetryPolicy, is_retriable};
 use crate::routes::Destination;
+use ottla_admin::nodes::{ClusterSurvey, DiskFacts, NodeStatusInquiry, SurveyedBroker};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
-use ottla_facts::nodes::{ClusterSurvey, DiskFacts, NodeStatusInquiry, SurveyedBroker};
 
 const ANSWER_TIMEOUT: Duration = Duration::from_secs(3);
 

@@ -6,11 +6,11 @@ use serde::Serialize;
 
 use crate::client::KafkaClient;
 use crate::error::ClientError;
-use ottla_base::ids::PartitionIndex;
-use ottla_facts::tier::{
+use ottla_admin::tier::{
     BucketFacts, PartitionTierFacts, TierInquiry, TierMode, TierReport, TierSizes, TopicTierFacts,
 };
-use ottla_facts::{Gathered, SilentNode};
+use ottla_admin::{Gathered, SilentNode};
+use ottla_base::ids::PartitionIndex;
 
 /// The topics that use the tier or are encrypted. Partitions without a leader that answers are missing from the sums.
 #[derive(Clone, Default, Debug, Serialize)]

@@ -18,13 +18,13 @@ use crate::client::KafkaClient;
 use crate::error::{ClientError, Refusal};
 use crate::routes::Destination;
 use crate::text::text;
-use ottla_base::ids::{Offset, PartitionIndex, ProducerId};
-use ottla_base::phrases::{counted, printable, time_span};
-use ottla_facts::clients::ConnectedClient;
-use ottla_facts::transactions::{
+use ottla_admin::clients::ConnectedClient;
+use ottla_admin::transactions::{
     TransactionOwner, TransactionOwners, TransactionOwnersInquiry, UnstableWrite, UnstableWritesInquiry,
 };
-use ottla_facts::{Gathered, SilentNode};
+use ottla_admin::{Gathered, SilentNode};
+use ottla_base::ids::{Offset, PartitionIndex, ProducerId};
+use ottla_base::phrases::{counted, printable, time_span};
 
 /// A transaction that is open for longer holds consumers back.
 const LONG_TRANSACTION_MS: i64 = 5000;

@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::Serialize;
 
 use super::problems::{ClusterGrade, ClusterProblem, NodeOverview, NodeStanding, ProblemFinder};
+use ottla_admin::nodes::{ClusterSurvey, DiskFacts, HISTORY_STEP_MS, HistoryPoint, NodeFacts, NodeReport, QuorumFacts};
 use ottla_base::phrases::counted;
-use ottla_facts::nodes::{ClusterSurvey, DiskFacts, HISTORY_STEP_MS, HistoryPoint, NodeFacts, NodeReport, QuorumFacts};
 
 /// A cluster at one moment.
 #[derive(Clone, Debug, Serialize)]
@@ -161,7 +161,7 @@ fn joined<'a>(reports: impl Iterator<Item = &'a NodeReport> + Clone) -> Vec<Hist
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_facts::nodes::{NodeCondition, QuorumMemberFacts, SurveyedBroker};
+    use ottla_admin::nodes::{NodeCondition, QuorumMemberFacts, SurveyedBroker};
 
     /// Brokers 1 to 3 and the controller 9. Each broker reports what `change` makes of a cluster that is well.
     fn status(silent: &[i32], change: impl Fn(i32, &mut NodeReport)) -> ClusterStatus {

@@ -7,10 +7,10 @@
 
 use maud::{Markup, Render, html};
 
+use ottla_admin::SilentNode;
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{printable, time_span};
 use ottla_base::timestamps::timestamp_text;
-use ottla_facts::SilentNode;
 
 /// How a state is to be taken.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]

@@ -8,9 +8,9 @@ use crate::kit::parts::{
     Tone, badge, banner, card, command, empty, moment, name, none, properties, silent_nodes, stat,
 };
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
+use ottla_admin::clients::{ClientChannel, ClientTopicUse, ClientsInquiry, ConnectedClient};
 use ottla_base::phrases::{byte_size, counted, grouped, time_span};
 use ottla_client::facts::ConnectedClients;
-use ottla_facts::clients::{ClientChannel, ClientTopicUse, ClientsInquiry, ConnectedClient};
 
 /// Topics of each connection that the list asks for, and those that one of its cells shows.
 const TOPICS_LISTED: usize = 20;

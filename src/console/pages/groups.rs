@@ -11,10 +11,10 @@ use self::cells::{state_badge, trend_badge};
 use super::PageRoutes;
 use crate::kit::parts::{Tone, banner, card, command, empty, name, silent_nodes};
 use crate::kit::{ConsolePage, ListQuery, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
+use ottla_admin::group_pages::{GROUP_TROUBLES, GroupCounts, GroupPageInquiry, GroupSort};
+use ottla_admin::groups::GroupOverview;
 use ottla_base::phrases::{counted, grouped, shell_word, time_span};
 use ottla_client::facts::{GroupOverviews, group_rows};
-use ottla_facts::group_pages::{GROUP_TROUBLES, GroupCounts, GroupPageInquiry, GroupSort};
-use ottla_facts::groups::GroupOverview;
 use ottla_tools::groups::{topic_list, type_name};
 use ottla_web::ClusterList;
 

@@ -5,10 +5,10 @@ use maud::{Markup, html};
 use super::PageRoutes;
 use crate::kit::parts::{Tone, badge, banner, command, empty, name, none, silent_nodes};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
+use ottla_admin::mirror_findings::MirrorTrouble;
+use ottla_admin::mirrors::{MirrorFacts, MirrorState, MirroredTopicFacts};
 use ottla_base::phrases::{byte_size, counted, grouped};
 use ottla_client::facts::MirrorFigures;
-use ottla_facts::mirror_findings::MirrorTrouble;
-use ottla_facts::mirrors::{MirrorFacts, MirrorState, MirroredTopicFacts};
 use ottla_tools::mirrors::words;
 
 /// A banner names so many partitions, and counts more.

@@ -7,9 +7,9 @@ use super::{PageRoutes, overview_tables, tier_parts};
 use crate::kit::charts::{Curve, chart};
 use crate::kit::parts::{Tone, banner, command, name, none, stat};
 use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
+use ottla_admin::nodes::HistoryPoint;
 use ottla_base::phrases::{byte_size, counted, grouped, shell_word};
 use ottla_client::facts::{ClusterGrade, ClusterProblem, ClusterStatus, NodeStanding, ProblemSubject, StatusSource};
-use ottla_facts::nodes::HistoryPoint;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_tools::upgrade;
 

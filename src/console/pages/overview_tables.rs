@@ -5,10 +5,10 @@ use maud::{Markup, html};
 use crate::kit::charts::meter;
 use crate::kit::parts::{Tone, badge, name, none};
 use crate::kit::{Listing, Visit};
+use ottla_admin::nodes::{DiskFacts, QuorumFacts, QuorumMemberFacts};
+use ottla_admin::upgrade::UpgradeStatus;
 use ottla_base::phrases::{byte_size, grouped, time_span};
 use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, NodeStanding, disk_state};
-use ottla_facts::nodes::{DiskFacts, QuorumFacts, QuorumMemberFacts};
-use ottla_facts::upgrade::UpgradeStatus;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 pub(super) fn all(visit: &Visit, status: &ClusterStatus, upgrade: Option<&UpgradeStatus>) -> Markup {

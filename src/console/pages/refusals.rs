@@ -5,8 +5,8 @@ use maud::{Markup, html};
 use super::PageRoutes;
 use crate::kit::parts::{Tone, badge, banner, command, empty, moment, name, silent_nodes};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
+use ottla_admin::refusals::RefusedRequest;
 use ottla_base::phrases::{counted, grouped, time_span};
-use ottla_facts::refusals::RefusedRequest;
 
 pub(super) fn routes() -> PageRoutes {
     routes![GET "/refusals" => list]

@@ -3,9 +3,9 @@
 use maud::{Markup, html};
 
 use crate::kit::parts::{Tone, badge, name, none, stat};
+use ottla_admin::tier::{TierMode, TierSizes, TopicTierFacts};
 use ottla_base::phrases::{byte_size, counted, time_span};
 use ottla_client::facts::TierOverview;
-use ottla_facts::tier::{TierMode, TierSizes, TopicTierFacts};
 
 /// The figures of the whole bucket.
 pub(super) fn of_cluster(tier: &TierOverview) -> Markup {

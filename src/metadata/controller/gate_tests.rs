@@ -21,11 +21,11 @@ use crate::gate::capabilities::Capability::{self, EncryptByDefault, RootKey, Tie
 use crate::gate::capabilities::{declarations, flag, replicas_of};
 use crate::gate::features::{BALANCING, ENCRYPT, TIERED};
 use crate::gate::levels::NodeLevels;
+use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
+use ottla_admin::orders::OrderAction;
 use ottla_base::error::ApiError;
 use ottla_base::ids::{BrokerId, KafkaUuid, internal_topics};
 use ottla_base::version::{LATEST_LEVEL, OTTLA_VERSION};
-use ottla_facts::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
-use ottla_facts::orders::OrderAction;
 use ottla_image::balancing::BalancerNote;
 use ottla_image::brokers::BrokerChange;
 use ottla_image::tier::TierOwner;

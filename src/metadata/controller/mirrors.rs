@@ -22,11 +22,11 @@ use crate::gate::capabilities::ReplicaRequirements;
 use crate::mirror_notes::{
     Failback, MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, copies_record,
 };
+use ottla_admin::mirrors::{MirrorSource, MirrorState, TopicPatterns};
+use ottla_admin::orders::OrderAction;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, WallMillis};
 use ottla_base::sabotage;
-use ottla_facts::mirrors::{MirrorSource, MirrorState, TopicPatterns};
-use ottla_facts::orders::OrderAction;
 use ottla_image::ClusterImage;
 use ottla_image::partitions::PartitionChange;
 use ottla_image::record::MetadataRecord;

@@ -13,8 +13,8 @@ use std::sync::Arc;
 
 use crate::controller::balancing::orders::draining;
 use crate::gate::capabilities::ReplicaRequirements;
+use ottla_admin::balancing::DRAIN_BROKERS;
 use ottla_base::ids::{BrokerId, PartitionIndex};
-use ottla_facts::balancing::DRAIN_BROKERS;
 use ottla_image::ClusterImage;
 use ottla_image::balancing::join_brokers;
 use ottla_image::brokers::Broker;

@@ -17,9 +17,9 @@ use crate::controller::topic_encryption;
 use crate::controller_connections::ControllerConnection;
 use crate::gate::levels::{declared_level, finalized_level, voter_level_record, voter_levels};
 use crate::quorum::raft_node::RaftNode;
+use ottla_admin::framing::INQUIRING_SOFTWARE;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
-use ottla_facts::framing::INQUIRING_SOFTWARE;
 use ottla_peer::Peer;
 
 /// The pause between polls during an upgrade, and once it is finalized.

@@ -4,9 +4,9 @@
 //! are no such evidence, because every version stores unknown ones; a balancing run is the one exception.
 
 use super::levels::NodeLevels;
+use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::version::{LEVEL_0_1, LEVEL_TIER_INDEXES, OTTLA_VERSION};
-use ottla_facts::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
 use ottla_image::{ClusterImage, ClusterRecord};

@@ -6,8 +6,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use tokio::time::Instant;
 
+use ottla_admin::mirrors::MirrorProgress;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
-use ottla_facts::mirrors::MirrorProgress;
 
 /// The lag counts as unknown when the source has not answered for so long.
 const SILENCE: Duration = Duration::from_secs(5);

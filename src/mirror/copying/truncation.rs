@@ -9,9 +9,9 @@ use std::sync::Arc;
 use futures_util::future::join_all;
 
 use crate::link::MirrorLink;
+use ottla_admin::mirrors::FailbackPhase;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{EARLIEST, PartitionName, Visible};
-use ottla_facts::mirrors::FailbackPhase;
 use ottla_metadata::{
     ClusterImage, Failback, MirrorChange, MirrorCure, MirrorEdit, MirrorFailure, MirroredTopic, ResourceKind, Topic,
     edit_mirror,

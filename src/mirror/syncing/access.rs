@@ -7,11 +7,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
+use ottla_admin::mirrors::MirrorNotice;
+use ottla_admin::standby::UserCredential;
 use ottla_base::error::ErrorCode;
 use ottla_client::migration::{is_cluster_fence, may_be_fence};
 use ottla_client::{KafkaClient, QuotaKind, QuotaOwner};
-use ottla_facts::mirrors::MirrorNotice;
-use ottla_facts::standby::UserCredential;
 use ottla_metadata::{Failback, MirrorChange, MirroredTopic, credentials_of, mirrored_copies};
 use ottla_security::acl::{Acl, AclFilter, PatternType, ResourcePattern, ResourceType};
 

@@ -4,9 +4,9 @@ use std::collections::BTreeMap;
 
 use super::notices::Area;
 use crate::link::MirrorLink;
+use ottla_admin::mirrors::MirrorNotice;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_client::{KafkaClient, LATEST, PartitionName, Visible};
-use ottla_facts::mirrors::MirrorNotice;
 use ottla_metadata::{MirrorChange, MirroredTopic, ResourceKind, Topic};
 
 /// Offsets by partition.

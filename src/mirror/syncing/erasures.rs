@@ -8,10 +8,10 @@ use super::access::{UNSHARED, made, note};
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
+use ottla_admin::mirrors::MirrorNotice;
+use ottla_admin::orders::{OrderAction, OrderFacts, OrderPage, OrderPageInquiry, from_hex};
 use ottla_base::ids::KafkaUuid;
 use ottla_client::{ClientError, Destination, KafkaClient};
-use ottla_facts::mirrors::MirrorNotice;
-use ottla_facts::orders::{OrderAction, OrderFacts, OrderPage, OrderPageInquiry, from_hex};
 use ottla_metadata::{MirrorEdit, MirroredTopic, NewOrder, ResourceKind, edit_mirror};
 
 /// How the note begins with the last order of the source that was looked at. The choice of topics follows.

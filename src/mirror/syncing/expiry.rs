@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use super::groups::GroupCopier;
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
+use ottla_admin::mirrors::{MirrorNotice, RetentionForecast};
 use ottla_base::phrases::counted;
 use ottla_client::{KafkaClient, PartitionName};
-use ottla_facts::mirrors::{MirrorNotice, RetentionForecast};
 
 /// Publishes these notices. No stop waits for them.
 pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopier) {

@@ -7,12 +7,12 @@ use super::notices::{Area, Notices};
 use super::{access, erasures, topic_settings};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
+use ottla_admin::mirrors::FailbackPhase::{self, Erasing, Resetting, Saving, Truncating};
+use ottla_admin::mirrors::MirrorNotice;
+use ottla_admin::standby::TakeoverInquiry;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_client::{Destination, GroupFamily, KafkaClient, PartitionName, StoredCommit};
-use ottla_facts::mirrors::FailbackPhase::{self, Erasing, Resetting, Saving, Truncating};
-use ottla_facts::mirrors::MirrorNotice;
-use ottla_facts::standby::TakeoverInquiry;
 use ottla_metadata::{ClusterImage, Failback, MirrorEdit, MirroredTopic, Topic, edit_mirror};
 
 const GROUPS_AT_ONCE: usize = 256;

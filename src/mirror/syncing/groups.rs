@@ -16,6 +16,7 @@ use super::notices::{Area, Notices};
 use super::topic_settings::alter;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
+use ottla_admin::mirrors::MirrorNotice;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_base::phrases::counted;
@@ -25,7 +26,6 @@ use ottla_client::{
     ClientError, ConfigResource, ConfigSource, GroupFamily, GroupListing, KafkaClient, PartitionName, StoredCommit,
     StoredCommits,
 };
-use ottla_facts::mirrors::MirrorNotice;
 use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
 
 const GROUPS_AT_ONCE: usize = 64;

@@ -28,8 +28,8 @@ use self::stop::DrainedStop;
 use self::topics::TopicAdopter;
 use crate::link::{MirrorLink, SyncStatus};
 use crate::source::SourceView;
+use ottla_admin::mirrors::{FailbackPhase, MirrorNotice, MirrorState};
 use ottla_client::{KafkaClient, Visible};
-use ottla_facts::mirrors::{FailbackPhase, MirrorNotice, MirrorState};
 use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic};
 
 /// The pause between two rounds while a stop waits, and the least at all.

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use crate::link::MirrorLink;
-use ottla_facts::mirrors::{MirrorNotice, MirrorState};
+use ottla_admin::mirrors::{MirrorNotice, MirrorState};
 use ottla_metadata::{MirrorDefinition, MirroredTopic};
 
 /// What a notice is about.

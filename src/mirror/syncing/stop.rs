@@ -12,11 +12,11 @@ use super::notices::Area;
 use crate::identity::check_last_batches;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
+use ottla_admin::mirrors::MirrorNotice;
+use ottla_admin::standby::{Takeover, TakeoverInquiry};
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::sabotage;
 use ottla_client::{Destination, KafkaClient, PartitionName, is_retriable};
-use ottla_facts::mirrors::MirrorNotice;
-use ottla_facts::standby::{Takeover, TakeoverInquiry};
 use ottla_metadata::{ClusterImage, Failback, MirrorChange, MirroredTopic};
 
 /// A stop that waits for its source.

@@ -11,10 +11,10 @@ use super::access::{HANDED_OVER, REVOKED, USER, has_stopped_all, made, note, use
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use crate::patterns::NameChoice;
+use ottla_admin::mirrors::MirrorNotice;
+use ottla_admin::standby::{CredentialsInquiry, UserCredential};
 use ottla_base::error::ErrorCode;
 use ottla_client::Destination;
-use ottla_facts::mirrors::MirrorNotice;
-use ottla_facts::standby::{CredentialsInquiry, UserCredential};
 use ottla_metadata::{MirrorEdit, credentials_of, edit_mirror};
 
 /// The credentials that one change of the metadata stores or deletes.

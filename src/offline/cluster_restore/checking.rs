@@ -7,7 +7,7 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_base::phrases::counted;
 use ottla_metadata::ClusterImage;
 use ottla_metadata::tier::{PackId, Run, indexes_of};
-use ottla_packs::{IndexReader, IndexedLog, Packs, TierError};
+use ottla_tier_format::{IndexReader, IndexedLog, Packs, TierError};
 
 /// What the runs seen so far need.
 #[derive(Default)]

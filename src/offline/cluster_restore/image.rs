@@ -8,8 +8,8 @@ use std::collections::BTreeSet;
 
 use super::placement::ReplicaPlaces;
 use super::plan::RestorePlan;
+use ottla_admin::balancing::DRAIN_BROKERS;
 use ottla_base::ids::{BrokerId, TopicIdPartition};
-use ottla_facts::balancing::DRAIN_BROKERS;
 use ottla_metadata::tier::{RemoteKind, RemoteLog, TierNote, TierRecord, TierStanding};
 use ottla_metadata::{
     Broker, CORDONED_DIRS, ClusterImage, ClusterRecord, MetadataRecord, PartitionRegistration, Recovery, ResourceKind,

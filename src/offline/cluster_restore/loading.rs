@@ -16,12 +16,12 @@ use ottla_base::ids::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMil
 use ottla_metadata::orders::{erasures_in_tier, newest_archived};
 use ottla_metadata::tier::{RemoteKind, RemoteLog, Run};
 use ottla_metadata::{ClusterImage, Topic};
-use ottla_packs::{Packs, RunHead, TierError};
 use ottla_records::clean::AbortedRanges;
 use ottla_records::{BatchBuilder, BatchHeader, EndMarker, Record, RecordChoice, Timestamps};
 use ottla_storage::dirs::DataDir;
 use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog};
 use ottla_storage::rewrite_progress::RewriteGoal;
+use ottla_tier_format::{Packs, RunHead, TierError};
 
 /// The pauses before a run is asked for again, in seconds.
 const RETRY_PAUSES_S: [u64; 4] = [1, 2, 5, 15];

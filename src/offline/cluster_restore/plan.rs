@@ -13,9 +13,9 @@ use serde::{Deserialize, Serialize};
 
 use ottla_base::ids::{BrokerId, KafkaUuid, WallMillis};
 use ottla_base::timestamps::timestamp_text;
-use ottla_bucket::BucketError;
 use ottla_metadata::tier::TierOwner;
-use ottla_packs::Packs;
+use ottla_tier_format::Packs;
+use ottla_tier_store::BucketError;
 
 const FOLDER: &str = "restoring";
 /// How long a node joins a restore without `--generation`.

@@ -6,7 +6,7 @@ use serde::Serialize;
 use ottla_base::ids::WallMillis;
 use ottla_metadata::ClusterImage;
 use ottla_metadata::tier::{RemoteKind, TierNote};
-use ottla_packs::{Packs, RestorePointName, TierError};
+use ottla_tier_format::{Packs, RestorePointName, TierError};
 
 /// One restore point.
 #[derive(Serialize)]

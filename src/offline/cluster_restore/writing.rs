@@ -15,9 +15,9 @@ use ottla_base::ids::{LeaderEpoch, TopicIdPartition};
 use ottla_encryption::KeyRing;
 use ottla_metadata::tier::RemoteKind;
 use ottla_metadata::{ClusterImage, History, PartitionRegistration, ResourceKind, Topic};
-use ottla_packs::Packs;
 use ottla_storage::dirs::{DataDir, LastRegistration};
 use ottla_storage::meta_store::RocksMetaStore;
+use ottla_tier_format::Packs;
 
 /// What a node's directories are made from.
 pub(super) struct NodeWriting<'a> {

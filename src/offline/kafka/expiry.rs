@@ -8,11 +8,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 
+use ottla_admin::mirrors::RetentionForecast;
 use ottla_base::ids::{Offset, PartitionIndex, TopicName, WallMillis};
 use ottla_base::phrases::counted;
 use ottla_config::TopicSettings;
 use ottla_coordinator::GroupRecord;
-use ottla_facts::mirrors::RetentionForecast;
 use ottla_records::{RecordChoice, batches, visit_records};
 use ottla_storage::log::PartitionLog;
 use ottla_storage::retention::{RetentionSettings, forecast};

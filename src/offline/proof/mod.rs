@@ -14,9 +14,9 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub use directories::prove_directories;
+use ottla_admin::orders::{OrderFacts, OrderedEnd, from_hex};
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, TopicId, TopicIdPartition, WallMillis};
 use ottla_base::phrases::{counted, printable};
-use ottla_facts::orders::{OrderFacts, OrderedEnd, from_hex};
 use ottla_records::{BatchHeader, Erasure, Erasures, RemovedRecords};
 pub use tier::{prove_tier, tier_keeps_versions};
 use topic_names::{TopicNames, TopicRelation};

@@ -12,11 +12,11 @@ use super::topic_names::{TopicNames, TopicRelation};
 use super::{ErasureClaim, Proof};
 use ottla_base::env::Env;
 use ottla_base::ids::{TopicId, TopicIdPartition};
-use ottla_bucket::{Bucket, BucketError};
 use ottla_config::Config;
 use ottla_encryption::RootKeys;
 use ottla_metadata::tier::Run;
-use ottla_packs::{Packs, TierError};
+use ottla_tier_format::{Packs, TierError};
+use ottla_tier_store::{Bucket, BucketError};
 
 const TABLES_AT_ONCE: usize = 32;
 const NAME_REMEDY: &str = "Verify again after the next restore point if the topic is new, or after its objects are \

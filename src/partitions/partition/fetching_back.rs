@@ -11,12 +11,12 @@ use super::{Partition, Role};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_metadata::tier::Run;
-use ottla_packs::{AbortedRange, RunHead};
 use ottla_records::BatchHeader;
 use ottla_storage::aborted::AbortedTransaction;
 use ottla_storage::engine::StorageFailure;
 use ottla_storage::log::prepending::EarlierBatches;
 use ottla_storage::log::{Batches, PartitionLog};
+use ottla_tier_format::{AbortedRange, RunHead};
 
 /// The offset right before the local start, if that is to be fetched back.
 pub fn next_offset_to_fetch_back(partition: &Partition) -> Option<Offset> {

@@ -16,9 +16,9 @@ use ottla_base::sabotage;
 use ottla_metadata::ClusterImage;
 use ottla_metadata::orders::erasures_in_tier;
 use ottla_metadata::tier::{RemoteLog, Run, indexes_of};
-use ottla_packs::{Packs, RunQuery, Tier, TierError, TierRead, TierReading, TierWork};
 use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::log::FoundRecord;
+use ottla_tier_format::{Packs, RunQuery, Tier, TierError, TierRead, TierReading, TierWork};
 
 const RETRY_DELAY: Duration = Duration::from_millis(200);
 

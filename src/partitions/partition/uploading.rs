@@ -10,11 +10,11 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_config::TopicSettings;
 use ottla_metadata::LogChange;
-use ottla_packs::AbortedRange;
 use ottla_records::Erasures;
 use ottla_storage::engine::IoClass;
 use ottla_storage::log::{Batches, PartitionLog};
 use ottla_storage::retention::RetentionSettings;
+use ottla_tier_format::AbortedRange;
 
 /// A run is due at this size and at this age, or at those of a segment if they are less.
 const RUN_BYTES: u64 = 8 << 20;

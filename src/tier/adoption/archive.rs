@@ -7,8 +7,8 @@ use crate::tier_parts::TierParts;
 use ottla_base::ids::{ORDER_ARCHIVE_TOPIC, TopicIdPartition};
 use ottla_metadata::tier::RemoteKind;
 use ottla_metadata::{ClusterImage, Order, archived_up_to, erasure_in_record};
-use ottla_packs::TierError;
 use ottla_records::records;
+use ottla_tier_format::TierError;
 
 /// The archived erasures of `newer` with an ID above `after`, in ascending order.
 pub async fn erasures_after(parts: &TierParts, newer: &ClusterImage, after: u32) -> Result<Vec<Arc<Order>>, TierError> {

@@ -16,7 +16,7 @@ use ottla_metadata::tier::{
     SPANS_CUT, TierKey, TierRecord, indexes_of,
 };
 use ottla_metadata::{ClusterImage, ClusterRecord, MetadataRecord, OrderKind};
-use ottla_packs::cut_runs;
+use ottla_tier_format::cut_runs;
 
 /// The most runs in one record.
 const RUNS_AT_ONCE: usize = 20_000;

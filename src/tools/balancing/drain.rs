@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 
 use super::error::BalancingError;
 use super::words::{named, subject};
+use ottla_admin::balancing::{BalancingReport, BrokerBalance, Obstacle};
 use ottla_client::QuorumDescription;
-use ottla_facts::balancing::{BalancingReport, BrokerBalance, Obstacle};
 
 /// The nodes that a user has named, each once and by id.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -103,8 +103,8 @@ fn is_present(broker: &BrokerBalance) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use ottla_admin::nodes::{QuorumFacts, QuorumMemberFacts};
     use ottla_base::ids::KafkaUuid;
-    use ottla_facts::nodes::{QuorumFacts, QuorumMemberFacts};
 
     /// Brokers 1 to 3 with a replica each; 2 and 3 are draining.
     fn report() -> BalancingReport {

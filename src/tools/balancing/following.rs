@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::error::BalancingError;
+use ottla_admin::balancing::{BalancingInquiry, BalancingReport};
 use ottla_client::{ClientError, Destination, KafkaClient, RetryPolicy, is_retriable};
-use ottla_facts::balancing::{BalancingInquiry, BalancingReport};
 
 const PAUSE_MIN: Duration = Duration::from_millis(500);
 /// The controller plans afresh for each question, so the pause is this many times as long as the answer took.

@@ -7,11 +7,11 @@ use serde::Serialize;
 use super::error::BalancingError;
 use super::following::report;
 use super::words::{id_list, subject};
-use ottla_base::phrases::counted;
-use ottla_client::{ConfigChange, ConfigResource, KafkaClient, ListChange, RetryPolicy};
-use ottla_facts::balancing::{
+use ottla_admin::balancing::{
     BALANCE_ONCE, BALANCE_ONCE_FACTOR, BALANCE_THROTTLE, BalancingInquiry, BalancingReport, DRAIN_BROKERS,
 };
+use ottla_base::phrases::counted;
+use ottla_client::{ConfigChange, ConfigResource, KafkaClient, ListChange, RetryPolicy};
 use ottla_security::acl::Operation;
 
 const CLUSTER: &ConfigResource = &ConfigResource::BrokerDefaults;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use ottla_facts::balancing::BalancingReport;
+use ottla_admin::balancing::BalancingReport;
 
 /// Bytes per second, from `50000`, `20MB`, `1.5 GiB/s` or `20Mi`, in any case.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
@@ -41,7 +41,7 @@ pub fn least_time_ms(report: &BalancingReport) -> i64 {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_facts::balancing::{BrokerBalance, PartitionMove};
+    use ottla_admin::balancing::{BrokerBalance, PartitionMove};
 
     #[test]
     fn a_rate_has_a_unit_of_bytes_or_none() {

@@ -6,10 +6,10 @@
 use super::drain::Leavers;
 use super::error::BalancingError;
 use super::words::named;
+use ottla_admin::nodes::QuorumMemberFacts;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid};
 use ottla_client::{ClientError, Destination, KafkaClient, QuorumDescription};
-use ottla_facts::nodes::QuorumMemberFacts;
 
 /// Removes the voters, and unregisters the brokers, which must be draining and empty. `tell` gets a sentence for each
 /// step that is done.
@@ -53,7 +53,7 @@ fn next_voter(leaving: &[i32], quorum: &QuorumDescription) -> Result<Option<(i32
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_facts::nodes::QuorumFacts;
+    use ottla_admin::nodes::QuorumFacts;
 
     /// Of the voters 1 to 5, which 1 leads.
     fn next(leaving: &[i32], silent: &[i32]) -> Result<Option<i32>, String> {

@@ -1,8 +1,8 @@
 //! What commands and pages say of a report, in sentences without their last full stop. Pure.
 
 use super::rate::least_time_ms;
+use ottla_admin::balancing::{BalancingReport, BrokerBalance, Obstacle, PartitionMove};
 use ottla_base::phrases::{byte_size, counted, time_span};
-use ottla_facts::balancing::{BalancingReport, BrokerBalance, Obstacle, PartitionMove};
 
 /// `1, 2, 3`, with the separator `", "`.
 pub fn id_list(ids: &[i32], separator: &str) -> String {

@@ -15,10 +15,10 @@ use kafka_protocol::protocol::Request;
 
 use super::report::Check;
 use super::{AdvertisedVersions, CLIENT_ID, TIMEOUT, Target};
+use ottla_admin::nodes::NodeStatusInquiry;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::printable;
 use ottla_client::{Connector, Destination, KafkaClient, RetryPolicy, text};
-use ottla_facts::nodes::NodeStatusInquiry;
 use ottla_records::batch::rebuild;
 use ottla_records::{BatchBuilder, Codec};
 

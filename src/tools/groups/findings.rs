@@ -3,10 +3,10 @@
 use serde::Serialize;
 
 use super::report::GroupReport;
+use ottla_admin::group_pages::is_rebalancing;
+use ottla_admin::groups::{GroupLag, GroupOverview, LagTrend, RECENT_REBALANCES_MS, Rebalance};
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{counted, time_span};
-use ottla_facts::group_pages::is_rebalancing;
-use ottla_facts::groups::{GroupLag, GroupOverview, LagTrend, RECENT_REBALANCES_MS, Rebalance};
 
 /// Retention that is further away than this is no finding.
 const NEAR_DELETION_MS: i64 = 86_400_000;

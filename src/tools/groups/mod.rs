@@ -16,6 +16,6 @@ pub use choice::{TopicChoice, partition_list};
 pub use failure::GroupChangeError;
 pub use findings::{GroupFinding, GroupHealth, rebalance_details, topic_list};
 pub use idle::{IdleGroup, delete_group, delete_offsets};
-pub use ottla_facts::group_pages::{is_rebalancing, type_name};
+pub use ottla_admin::group_pages::{is_rebalancing, type_name};
 pub use report::{GroupReport, ReportedMember, ReportedPartition, log_ends, overviews_by_admin_api};
 pub use reset::{OffsetMove, PlannedReset, ResetPlan, ResetTarget, apply_reset, plan_reset};

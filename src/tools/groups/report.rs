@@ -8,11 +8,11 @@ use serde::Serialize;
 
 use super::choice::{partition_list, topic_named};
 use super::reset::LOG_END;
+use ottla_admin::groups::{GroupFacts, GroupLag, GroupOverview, GroupPartitionLag, LagTrend, Rebalance};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
 use ottla_client::{ClientError, GroupMembership, KafkaClient, KeptOffset, MemberDescription, PartitionName, Visible};
-use ottla_facts::groups::{GroupFacts, GroupLag, GroupOverview, GroupPartitionLag, LagTrend, Rebalance};
 
 /// Groups that are asked about at the same time.
 const GROUPS_AT_ONCE: usize = 16;

@@ -2,7 +2,7 @@
 
 use regex::Regex;
 
-use ottla_facts::mirrors::TopicPatterns;
+use ottla_admin::mirrors::TopicPatterns;
 
 /// Patterns that are known to be regular expressions.
 pub struct MirrorTopicChoice {

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use super::following::MirrorWatch;
 use super::words;
 use crate::records::{ShownRecord, write_json_line};
+use ottla_admin::mirrors::{FailbackPhase, MirrorFacts, MirroredTopicFacts};
 use ottla_base::ids::{Offset, ProducerId};
 use ottla_client::{KafkaClient, PartitionName, Visible};
-use ottla_facts::mirrors::{FailbackPhase, MirrorFacts, MirroredTopicFacts};
 use ottla_records::{BatchHeader, EndMarker, batches, records};
 
 /// For each partition, the first offset of the transactions that the source aborted when it took over, and the offsets

@@ -7,9 +7,9 @@ use tokio::time::Instant;
 
 use super::orders::explained;
 use super::words;
+use ottla_admin::mirrors::{MirrorFacts, MirrorNotice, MirrorState};
 use ottla_base::ids::Offset;
 use ottla_client::{KafkaClient, RetryPolicy, is_retriable};
-use ottla_facts::mirrors::{MirrorFacts, MirrorNotice, MirrorState};
 
 /// Producers wait for the end of a stop.
 const PAUSE_MIN: Duration = Duration::from_millis(100);

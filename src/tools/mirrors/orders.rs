@@ -1,10 +1,10 @@
 //! The orders to a mirror, and the looks at it that come before them. Errors are sentences without a full stop.
 
 use super::choice::MirrorTopicChoice;
+use ottla_admin::mirrors::{MirrorAction, MirrorFacts, MirrorOrder, TopicPatterns};
 use ottla_base::error::ErrorCode;
 use ottla_client::facts::ClusterMirrors;
 use ottla_client::{ClientError, Destination, KafkaClient};
-use ottla_facts::mirrors::{MirrorAction, MirrorFacts, MirrorOrder, TopicPatterns};
 
 /// All mirrors.
 pub async fn look(client: &KafkaClient) -> Result<ClusterMirrors, String> {

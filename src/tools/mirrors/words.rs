@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
+use ottla_admin::mirror_findings::offsets_text;
+use ottla_admin::mirrors::{MirrorFacts, MirrorNotice, MirrorProgress, MirrorState, TopicPatterns};
 use ottla_base::phrases::{counted, grouped, time_span};
 use ottla_client::facts::MirrorFigures;
-use ottla_facts::mirror_findings::offsets_text;
-use ottla_facts::mirrors::{MirrorFacts, MirrorNotice, MirrorProgress, MirrorState, TopicPatterns};
 
 const UNKNOWN: &str = "unknown";
 
@@ -96,7 +96,7 @@ pub fn losses(mirror: &MirrorFacts) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_facts::mirrors::{MirroredPartitionFacts, MirroredTopicFacts};
+    use ottla_admin::mirrors::{MirroredPartitionFacts, MirroredTopicFacts};
 
     #[test]
     fn a_forced_stop_names_what_is_known_to_be_lost_and_counts_the_rest() {

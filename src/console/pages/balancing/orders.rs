@@ -8,7 +8,7 @@ use super::plan::{self, MOVES_LISTED, may_order};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::card;
 use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
-use ottla_facts::balancing::{BalancingInquiry, BalancingReport};
+use ottla_admin::balancing::{BalancingInquiry, BalancingReport};
 use ottla_tools::balancing::{self, Leavers, words};
 
 const FACTOR_LABEL: &str = "Least replication factor";

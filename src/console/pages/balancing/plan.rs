@@ -5,8 +5,8 @@ use maud::{Markup, html};
 use crate::kit::charts::meter;
 use crate::kit::parts::{Tone, badge, banner, name, none, stat};
 use crate::kit::{Listing, Visit};
+use ottla_admin::balancing::{BalancingReport, BrokerBalance, PartitionMove};
 use ottla_base::phrases::{byte_size, counted, grouped, time_span};
-use ottla_facts::balancing::{BalancingReport, BrokerBalance, PartitionMove};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 use ottla_tools::balancing::{least_time_ms, words};
 

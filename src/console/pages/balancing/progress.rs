@@ -6,7 +6,7 @@ use super::plan::{self, MOVES_LISTED, may_order};
 use crate::kit::forms::hidden;
 use crate::kit::parts::{Tone, banner, command};
 use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
-use ottla_facts::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport, BrokerBalance};
+use ottla_admin::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport, BrokerBalance};
 use ottla_tools::balancing::{self, BalancingOrders, words};
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {

@@ -4,8 +4,8 @@ use maud::{Markup, html};
 
 use crate::kit::parts::{Tone, badge, none};
 use crate::kit::{ConsolePage, Link, MenuEntry, PageFailure, Visit};
+use ottla_admin::groups::{GroupLag, LagTrend};
 use ottla_base::error::ErrorCode;
-use ottla_facts::groups::{GroupLag, LagTrend};
 use ottla_tools::groups::{GroupChangeError, GroupReport, is_rebalancing};
 
 /// The group of a visit. Its id may be empty, or begin with a blank.

@@ -6,8 +6,8 @@ use super::cells::{action_link, named_report, state_badge, trend_badge};
 use crate::kit::parts::{Tone, badge, banner, empty, moment, name, none, stat};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
 use crate::pages::transactions;
+use ottla_admin::groups::{GroupOverview, Rebalance};
 use ottla_base::phrases::{counted, grouped, time_span};
-use ottla_facts::groups::{GroupOverview, Rebalance};
 use ottla_security::acl::{Operation, ResourceType};
 use ottla_tools::groups::{GroupFinding, GroupHealth, GroupReport, rebalance_details, type_name};
 

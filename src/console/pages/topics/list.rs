@@ -7,10 +7,10 @@ use super::shared::{byte_rate, health_badge, may, missing_loads};
 use crate::kit::parts::{command, empty, name};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
 use crate::pages::tier_parts::badges;
+use ottla_admin::tier::{TierMode, TopicTierFacts};
 use ottla_base::phrases::{byte_size, counted, grouped};
 use ottla_client::facts::TopicLoad;
 use ottla_client::{ReplicationHealth, TopicDescription};
-use ottla_facts::tier::{TierMode, TopicTierFacts};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 struct TopicListRow<'a> {

@@ -10,11 +10,11 @@ use super::shared::{byte_rate, health_badge, may, missing_loads, named_topic, to
 use crate::kit::parts::{Tone, badge, none, stat};
 use crate::kit::{Listing, PageOutcome, Visit};
 use crate::pages::tier_parts;
+use ottla_admin::tier::TopicTierFacts;
 use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_base::phrases::{byte_size, counted, grouped};
 use ottla_client::facts::{PartitionLoads, TierOverview, TopicLoad};
 use ottla_client::{PartitionDescription, ReplicationHealth, RetryPolicy, TopicDescription};
-use ottla_facts::tier::TopicTierFacts;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// The controller knows the reassignments, and the page must not wait for one that is missing.

@@ -6,9 +6,9 @@ use maud::{Markup, html};
 
 use crate::kit::parts::{Tone, badge, banner, name, silent_nodes};
 use crate::kit::{ConsolePage, MenuEntry, PageFailure, Visit};
+use ottla_admin::SilentNode;
 use ottla_base::phrases::byte_size;
 use ottla_client::{ClientError, ReplicationHealth, TopicDescription};
-use ottla_facts::SilentNode;
 use ottla_security::acl::{Operation, ResourceType};
 
 /// How long a page waits for this node to learn of a change, and how often it looks.

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use crate::controller::round::Round;
+use ottla_admin::balancing::{BALANCE_ONCE, BALANCE_ONCE_FACTOR, DRAIN_BROKERS};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
-use ottla_facts::balancing::{BALANCE_ONCE, BALANCE_ONCE_FACTOR, DRAIN_BROKERS};
 use ottla_image::ClusterImage;
 use ottla_image::balancing::{self as notes, BalancerNote, PartitionNote, join_brokers, parse_brokers};
 use ottla_image::record::MetadataRecord;

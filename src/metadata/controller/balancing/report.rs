@@ -7,8 +7,8 @@ use super::planner::{Hindrance, MovePlan, PlannedMove, plan};
 use super::usage::ClusterUsage;
 use crate::controller::partition_change::without;
 use crate::gate::capabilities::explain_missing;
+use ottla_admin::balancing::{BalancingReport, BrokerBalance, Obstacle, PartitionMove};
 use ottla_base::ids::{BrokerId, TopicId, TopicIdPartition};
-use ottla_facts::balancing::{BalancingReport, BrokerBalance, Obstacle, PartitionMove};
 use ottla_image::ClusterImage;
 use ottla_image::balancing::{PartitionNote, own_moves};
 

@@ -11,10 +11,10 @@ use super::orders::{BalancePolicy, Goals, run_factor};
 use super::presence::Presences;
 use super::report::report;
 use super::usage::ClusterUsage;
+use ottla_admin::balancing::{BalancingInquiry, BalancingReport, MOVES_NAMED_MAX};
 use ottla_base::env::Env;
 use ottla_base::ids::BrokerId;
 use ottla_base::sabotage;
-use ottla_facts::balancing::{BalancingInquiry, BalancingReport, MOVES_NAMED_MAX};
 use ottla_image::ClusterImage;
 use ottla_image::balancing::BalancerNote;
 

@@ -11,10 +11,10 @@ use super::report::MoveReport;
 use super::rules::{EXPIRING, EXPIRING_READ};
 use super::settings::value_of;
 use crate::migrate::inventory::TopicInventory;
+use ottla_admin::mirrors::RetentionForecast;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_base::phrases::counted;
 use ottla_client::{ConfigDescription, KafkaClient, PartitionName, StoredCommits, Visible};
-use ottla_facts::mirrors::RetentionForecast;
 use ottla_offline::{Chunk, RetentionSettings, forecast};
 
 const CHUNK_BYTES: u64 = 1 << 20;

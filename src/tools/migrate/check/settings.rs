@@ -7,9 +7,9 @@ use super::rules::{
     BROKER_SETTINGS, FUTURE_TIMESTAMPS, FindingRule, INHERITED, KERBEROS, LEFT_OUT, NO_EFFECT, OLD_FORMATS,
     ONLY_KERBEROS, PLUGIN, REFUSED_VALUE, SECURITY_PLUGIN, SUPER_USERS, TIERED,
 };
+use ottla_admin::mirror_settings::{is_of_the_cluster, is_of_the_source};
 use ottla_client::{ConfigDescription, ConfigSource, ConfigValue};
 use ottla_config::{Honoured, SettingRow, broker_row, topic_row};
-use ottla_facts::mirror_settings::{is_of_the_cluster, is_of_the_source};
 
 /// Keys that say where a node is, and how it finds the others: the target has its own. Each is a prefix.
 const OF_THE_NODE: [&str; 13] = [

@@ -1,0 +1,49 @@
+//! The questions about groups: their lag and their rebalances.
+//!
+//! A group needs Describe; in a list, Describe on the cluster does as well, as for ListGroups. Topics need Describe.
+
+use crate::context::Context;
+use ottla_admin::group_pages::{GroupPage, GroupPageInquiry};
+use ottla_admin::groups::{CoordinatedGroups, FindUnread, GroupFacts, InspectGroup, ListGroupOverviews, UnreadRecords};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+/// For clients that predate pages.
+pub(super) async fn list(ctx: &Context, question: ListGroupOverviews) -> Result<CoordinatedGroups, ApiError> {
+    let inquiry = GroupPageInquiry { topic: question.topic, limit: usize::MAX, ..GroupPageInquiry::default() };
+    Ok(page(ctx, inquiry).await?.into())
+}
+
+pub(super) async fn page(ctx: &Context, question: GroupPageInquiry) -> Result<GroupPage, ApiError> {
+    let access = ctx.access();
+    let may = |resource, name: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, resource, name));
+    let only = question.topic.as_deref();
+    if only.is_some_and(|topic| !may(ResourceType::Topic, topic)) {
+        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, "it needs Describe on the topic"));
+    }
+    let may_list = may(ResourceType::Cluster, CLUSTER_NAME);
+    let groups = |group: &str| may_list || may(ResourceType::Group, group);
+    let topics = |topic: &str| only.map_or_else(|| may(ResourceType::Topic, topic), |only| only == topic);
+    Ok(ctx.services.group_lags.page(&question, &groups, &topics).await)
+}
+
+pub(super) async fn inspect(ctx: &Context, question: InspectGroup) -> Result<Option<GroupFacts>, ApiError> {
+    let access = ctx.access();
+    let may = |resource, name: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, resource, name));
+    ctx.require(Operation::Describe, ResourceType::Group, &question.group)?;
+    let topics = |topic: &str| may(ResourceType::Topic, topic);
+    Ok(ctx.services.group_lags.inspect(&question.group, &topics).await?)
+}
+
+/// Only brokers ask this.
+pub(super) async fn unread(ctx: &Context, question: FindUnread) -> Result<Vec<Option<UnreadRecords>>, ApiError> {
+    ctx.require(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)?;
+    let image = ctx.services.metadata.image();
+    let by_id = |(topic, partition, offset): &(String, PartitionIndex, Offset)| {
+        let topic = image.topics.by_name(topic).map_or(KafkaUuid::ZERO, |topic| topic.id);
+        (TopicIdPartition { topic, partition: *partition }, *offset)
+    };
+    let positions: Vec<_> = question.positions.iter().map(by_id).collect();
+    Ok(ctx.services.group_lags.unread.find(&positions).await)
+}

@@ -1,0 +1,61 @@
+//! The loads of the partitions that this broker leads. All topics take one walk over the hosted partitions, on a
+//! blocking thread.
+
+use std::sync::Arc;
+
+use crate::context::{Context, Services};
+use ottla_admin::loads::{PartitionLoad, PartitionLoadsInquiry, TopicLoad, TopicLoadsInquiry};
+use ottla_base::error::ApiError;
+use ottla_base::ids::TopicId;
+use ottla_partitions::Partition;
+use ottla_security::acl::{Operation, ResourceType};
+
+pub(super) async fn of_topics(ctx: &Context, _: TopicLoadsInquiry) -> Result<Vec<(String, TopicLoad)>, ApiError> {
+    let of_task = ctx.clone();
+    let sums = ctx.services.env.blocking(move || {
+        let (ctx, hosted) = (&of_task, of_task.services.partitions.all());
+        let (load, mut topics) = (measure(&ctx.services, None), Vec::new());
+        for partitions in hosted.chunk_by(|one, next| one.topic_id() == next.topic_id()) {
+            let (topic, mut led) = (partitions[0].topic(), partitions.iter().filter_map(&load).peekable());
+            if led.peek().is_some() && ctx.may(Operation::Describe, ResourceType::Topic, topic) {
+                let mut sum = TopicLoad::default();
+                led.for_each(|load| sum.add(&TopicLoad::from(&load)));
+                topics.push((topic.to_string(), sum));
+            }
+        }
+        topics
+    });
+    Ok(sums.await)
+}
+
+pub(super) async fn of_partitions(ctx: &Context, asked: PartitionLoadsInquiry) -> Result<Vec<PartitionLoad>, ApiError> {
+    ctx.require(Operation::Describe, ResourceType::Topic, &asked.topic)?;
+    let services = ctx.services.clone();
+    let Some(topic) = services.metadata.image().topics.by_name(&asked.topic).map(|topic| topic.id) else {
+        return Ok(Vec::new());
+    };
+    let loads =
+        move || services.partitions.of_topic(topic).iter().filter_map(measure(&services, Some(topic))).collect();
+    Ok(ctx.services.env.blocking(loads).await)
+}
+
+/// Gives the load of a partition of `topic`, or of any topic, if this broker leads it.
+fn measure(services: &Services, topic: Option<TopicId>) -> impl Fn(&Arc<Partition>) -> Option<PartitionLoad> + use<> {
+    let traffic = services.partitions.recent_traffic(topic);
+    let now_ms = services.partitions.replication().ms_at(services.env.now());
+    let seconds = now_ms.saturating_sub(traffic.since_ms).max(1000) as f64 / 1000.0;
+    move |partition| {
+        let (offsets, counts) = (partition.offsets().ok()?, traffic.counts.get(&partition.id()).copied());
+        let counts = counts.unwrap_or_default();
+        Some(PartitionLoad {
+            partition: partition.index(),
+            start: offsets.log_start,
+            end: offsets.high_watermark,
+            last_stable: offsets.last_stable,
+            bytes: partition.size().0,
+            bytes_in_per_s: counts.bytes_in as f64 / seconds,
+            bytes_out_per_s: counts.bytes_out as f64 / seconds,
+            records_in_per_s: counts.records_in as f64 / seconds,
+        })
+    }
+}

@@ -1,0 +1,99 @@
+//! Orders to mirrors, and their state without the topics and groups that the client may not describe.
+
+use crate::context::Context;
+use crate::mirror_desk::MirrorDesk;
+use ottla_admin::mirrors::{MembershipInquiry, MirrorAction, MirrorNotice, MirrorOrder, MirrorsInquiry, MirrorsReport};
+use ottla_admin::standby::{CredentialsInquiry, TakenTopic, Takeover, TakeoverInquiry, UserCredential};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::KafkaUuid;
+use ottla_metadata::{Failback, MirrorDefinition, MirroredTopic, credentials_of, mirrored_copies};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+/// A mirror creates ACLs, so an order needs the right to do that.
+pub(super) async fn order(ctx: &Context, order: MirrorOrder) -> Result<Vec<String>, ApiError> {
+    let what = match &order.action {
+        MirrorAction::Create(_) => "created".to_owned(),
+        MirrorAction::Alter(_) => "altered".to_owned(),
+        MirrorAction::Delete => "deleted".to_owned(),
+        MirrorAction::DropDiverged(topics) => format!("drops the diverged records of {} topics", topics.len()),
+        other => format!("ordered: {other:?}"),
+    };
+    let (mirror, taken) = (order.mirror.clone(), (desk(ctx, Operation::Alter)?.order)(order));
+    let change =
+        ctx.administer(
+            |_, log| async move { taken.await.inspect(|_| log.note(format_args!("mirror {mirror:?} {what}"))) },
+        );
+    let mut topics = change.await?;
+    topics.retain(|topic| ctx.may(Operation::Describe, ResourceType::Topic, topic));
+    Ok(topics)
+}
+
+pub(super) async fn report(ctx: &Context, _: MirrorsInquiry) -> Result<MirrorsReport, ApiError> {
+    let mut report = (desk(ctx, Operation::Describe)?.report)();
+    let may_know = |kind, name: &Option<String>| name.as_ref().is_none_or(|it| ctx.may(Operation::Describe, kind, it));
+    let is_open =
+        |it: &MirrorNotice| may_know(ResourceType::Topic, &it.topic) && may_know(ResourceType::Group, &it.group);
+    for mirror in &mut report.mirrors {
+        mirror.topics.retain(|topic| ctx.may(Operation::Describe, ResourceType::Topic, &topic.name));
+        if let Some(sync) = &mut mirror.sync {
+            sync.notices.retain(is_open);
+            if let Some(hidden) = sync.stop_waits_for.as_mut().filter(|notice| !is_open(notice)) {
+                (hidden.topic, hidden.group) = (None, None);
+                hidden.text = "a topic or group that this client may not describe".into();
+            }
+        }
+    }
+    Ok(report)
+}
+
+/// Needs no permission: only a process itself knows its incarnation.
+pub(super) async fn membership(ctx: &Context, asked: MembershipInquiry) -> Result<bool, ApiError> {
+    let metadata = &ctx.services.metadata;
+    let is_registered = metadata.image().brokers.iter().any(|broker| broker.incarnation.0 == asked.incarnation);
+    Ok(is_registered || metadata.incarnation().0 == asked.incarnation)
+}
+
+pub(super) async fn takeover(ctx: &Context, asked: TakeoverInquiry) -> Result<Takeover, ApiError> {
+    ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
+    let image = ctx.services.metadata.image();
+    let taken = |(name, note): (&str, MirroredTopic)| {
+        let MirroredTopic { id, source_id, caught_up_ms, .. } = note;
+        let stops = note.stops.iter().map(|stop| (stop.offset, stop.epoch)).collect();
+        let is_shown = !note.is_closed() && ctx.may(Operation::Describe, ResourceType::Topic, name);
+        is_shown.then(|| TakenTopic { name: name.to_owned(), id, source_id, stops, caught_up_ms })
+    };
+    let (mut topics, mut following) = (Vec::new(), Vec::new());
+    for (topic, mut note) in image.topics.iter().filter_map(|topic| Some((topic, MirroredTopic::of(&image, topic)?))) {
+        following.extend(note.is_closed().then_some(note.source_id));
+        // If it was stopped in the middle of a failback, its log still parts where that would have truncated it.
+        if let Some(Failback { cuts, epoch, .. }) = Failback::last(&image, topic).filter(|it| !it.cuts.is_empty()) {
+            for (index, stop) in (0..).zip(&mut note.stops) {
+                (stop.offset, stop.epoch) =
+                    (cuts.get(&index).copied().unwrap_or(stop.offset), stop.epoch.max(epoch + 1));
+            }
+        }
+        topics.extend(taken((&topic.name, note)));
+    }
+    let (mut deleted, mut copies) = (Vec::new(), Vec::new());
+    for (name, _) in MirrorDefinition::all(&image).filter(|(_, mirror)| mirror.cluster_id == asked.cluster_id) {
+        let gone =
+            MirroredTopic::all(&image, name).filter(|(_, note)| image.topics.by_id(KafkaUuid(note.id)).is_none());
+        deleted.extend(gone.filter_map(taken));
+        copies.extend(mirrored_copies(&image, name));
+    }
+    Ok(Takeover { topics, following, deleted, copies })
+}
+
+pub(super) async fn credentials(ctx: &Context, _: CredentialsInquiry) -> Result<Vec<UserCredential>, ApiError> {
+    ctx.require(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)?;
+    // Without an authorizer, anyone who can connect would get them.
+    if ctx.services.config.load().broker().authorizer_class_name.is_empty() {
+        return Err(ApiError::new(ErrorCode::SecurityDisabled, "credentials leave only a cluster with an authorizer"));
+    }
+    Ok(credentials_of(&ctx.services.metadata.image()).collect())
+}
+
+fn desk(ctx: &Context, needed: Operation) -> Result<&MirrorDesk, ApiError> {
+    ctx.require(needed, ResourceType::Cluster, CLUSTER_NAME)?;
+    ctx.services.mirrors.get().ok_or_else(|| ApiError::new(ErrorCode::BrokerNotAvailable, "the broker starts"))
+}

@@ -1,0 +1,45 @@
+//! The state of this node. A layer above this crate watches its health, and answers through a field of `Services`.
+
+use crate::context::Context;
+use ottla_admin::nodes::{NodeReport, NodeStatusInquiry};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_partitions::DiskCare;
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+/// The conditions whose details name damaged replicas.
+const NAMING_REPLICAS: [&str; 3] = ["records_unreadable", "replica_damaged", "index_damaged"];
+
+pub(super) async fn status(ctx: &Context, asked: NodeStatusInquiry) -> Result<Option<NodeReport>, ApiError> {
+    if !ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
+        return Ok(None);
+    }
+    let report = ctx.services.node_reporter.get().and_then(|report| report(asked));
+    let not_running = || ApiError::new(ErrorCode::BrokerNotAvailable, "the broker starts or stops");
+    let mut report = report.ok_or_else(not_running)?.await;
+    let cluster = &mut report.cluster;
+    for troubled in [&mut cluster.offline, &mut cluster.under_min_isr, &mut cluster.under_replicated] {
+        troubled.named.retain(|named| ctx.may(Operation::Describe, ResourceType::Topic, &named.topic));
+    }
+    let mut of_mirrors = report.own.conditions.iter_mut().filter(|it| it.name.starts_with("mirror_")).peekable();
+    if of_mirrors.peek().is_some() && !may_describe_mirrored_topics(ctx) {
+        of_mirrors.for_each(|it| it.details = "the details need Describe on all mirrored topics".into());
+    }
+    let mut of_damage =
+        report.own.conditions.iter_mut().filter(|it| NAMING_REPLICAS.contains(&it.name.as_str())).peekable();
+    if of_damage.peek().is_some() && !may_describe_damaged_topics(ctx) {
+        of_damage.for_each(|it| it.details = "the details need Describe on all damaged topics".into());
+    }
+    Ok(Some(report))
+}
+
+fn may_describe_damaged_topics(ctx: &Context) -> bool {
+    let report = DiskCare(&ctx.services.partitions).report();
+    let mut partitions = report.replicas.into_iter().map(|replica| replica.partition).chain(report.missing_logs);
+    partitions.all(|partition| ctx.may(Operation::Describe, ResourceType::Topic, partition.topic()))
+}
+
+/// The details of a mirror's conditions are sentences that name topics.
+fn may_describe_mirrored_topics(ctx: &Context) -> bool {
+    let mirrors = ctx.services.mirrors.get().into_iter().flat_map(|desk| (desk.report)().mirrors);
+    mirrors.flat_map(|mirror| mirror.topics).all(|it| ctx.may(Operation::Describe, ResourceType::Topic, &it.name))
+}

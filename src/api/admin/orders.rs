@@ -1,0 +1,218 @@
+//! Orders to erase records and to change keys, their progress, and how far this broker's topics are encrypted.
+
+use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
+use std::ops::{ControlFlow, RangeInclusive};
+use std::sync::Arc;
+
+use crate::context::{Context, Services};
+use crate::order_archive::{api_error, own_client, visit_archive};
+use crate::order_facts::facts_of;
+use ottla_admin::framing::ANSWER_BYTES_MAX;
+use ottla_admin::orders::{
+    GiveOrder, KeysInquiry, LedEndsInquiry, NodeKeys, ORDER_KEYS_MAX, OrderAction, OrderFacts, OrderList, OrderPage,
+    OrderPageInquiry, OrderedEnd, OrdersInquiry, TierRootKey, TopicEncryption, from_hex,
+};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::{KafkaUuid, LeaderEpoch, ORDER_ARCHIVE_TOPIC, Offset, internal_topics};
+use ottla_encryption::{fingerprint, fingerprints};
+use ottla_metadata::gate::features::ERASURE;
+use ottla_metadata::local_gate::check_features;
+use ottla_metadata::{ClusterImage, NewOrder, ResourceKind, Topic, archived_up_to};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+/// About how much of the orders one page passes over.
+const PAGE_BYTES: usize = 8 << 20;
+
+pub(super) async fn give(ctx: &Context, order: GiveOrder) -> Result<u32, ApiError> {
+    let GiveOrder { salt, action, topic: name, hashes } = order;
+    let erases = matches!(action, OrderAction::Erase | OrderAction::EraseAndRetire);
+    if erases {
+        ctx.require(Operation::Delete, ResourceType::Topic, &name)?;
+    }
+    if action != OrderAction::Erase {
+        ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
+    }
+    let hashes: Option<Vec<u128>> = hashes.iter().map(|hash| from_hex(hash)).collect();
+    let (salt, hashes) = from_hex(&salt).zip(hashes).ok_or_else(|| invalid("the salt or a hash is malformed"))?;
+    if hashes.is_empty() == erases || hashes.len() > ORDER_KEYS_MAX {
+        return Err(invalid(format!("an erasure names 1 to {ORDER_KEYS_MAX} keys, and any other order none")));
+    }
+    // An older leader would not report its log end, and the request would never reach the controller.
+    check_features(&ctx.services.metadata, [&ERASURE])?;
+    let topic = topic_of(&ctx.services, action, &name)?;
+    let change = ctx.administer(move |services, log| async move {
+        let ends = match topic.as_ref().filter(|_| erases) {
+            Some(topic) => ends_of(&services, topic).await?,
+            None => Vec::new(),
+        };
+        let (keys, topic) = (hashes.len(), topic.map_or(0, |topic| topic.id.0));
+        let id = services.metadata.give_order(NewOrder { action, salt, topic, hashes, ends }).await?;
+        log.note(format_args!("order {id} given: {action:?}, topic {name:?}, {keys} record keys"));
+        Ok(id)
+    });
+    change.await
+}
+
+/// The topic of an order, if it has one and the order makes sense.
+fn topic_of(services: &Services, action: OrderAction, name: &str) -> Result<Option<Arc<Topic>>, ApiError> {
+    if action != OrderAction::Erase && root_of(services).is_none() {
+        return Err(invalid("there are no keys to change: this broker has no ottla.encryption.root.key"));
+    }
+    if matches!(action, OrderAction::RotateRoot | OrderAction::RetireDeleted) {
+        return Ok(None);
+    }
+    let image = services.metadata.image();
+    let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("there is no topic {name:?}"));
+    let topic = image.topics.by_name(name).ok_or_else(unknown)?;
+    if matches!(action, OrderAction::Erase | OrderAction::EraseAndRetire) && internal_topics::is_internal(name) {
+        return Err(invalid(format!(
+            "{name} holds the state of coordinators: delete the group or its offsets instead"
+        )));
+    }
+    if matches!(action, OrderAction::Erase | OrderAction::EraseAndRetire) && name == ORDER_ARCHIVE_TOPIC {
+        return Err(invalid(format!("{name} holds completed orders, which protect later restores")));
+    }
+    if action != OrderAction::Erase && !is_encrypted(services, &image, name) {
+        return Err(invalid(format!("the topic {name} has no keys: set ottla.encrypt=true for it first")));
+    }
+    Ok(Some(topic.clone()))
+}
+
+/// Asks the leaders where the partitions end.
+async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset, LeaderEpoch)>, ApiError> {
+    let client = own_client(services);
+    let asked = client.ask_all(&LedEndsInquiry { topic_id: topic.id.to_string() }).await;
+    let answers = asked.map_err(api_error)?.answers;
+    let mut ends: Vec<OrderedEnd> = answers.into_iter().flat_map(|(_, ends)| ends).collect();
+    // Of two brokers that take themselves for the leader, the one with the later epoch counts.
+    ends.sort_by_key(|end| end.epoch);
+    let ends: BTreeMap<_, _> = ends.into_iter().map(|it| (it.partition, (it.end, it.epoch))).collect();
+    let end_of = |index| {
+        let why = || format!("{}-{index} has no leader, so it is not known which records it has", topic.name);
+        ends.get(&index).copied().ok_or_else(|| ApiError::new(ErrorCode::LeaderNotAvailable, why()))
+    };
+    (0..topic.partitions.len() as i32).map(end_of).collect()
+}
+
+pub(super) async fn led_ends(ctx: &Context, asked: LedEndsInquiry) -> Result<Vec<OrderedEnd>, ApiError> {
+    let image = ctx.services.metadata.image();
+    let Some(topic) = KafkaUuid::parse(&asked.topic_id).and_then(|id| image.topics.by_id(id)) else {
+        return Ok(Vec::new());
+    };
+    if ctx.access().is_some_and(|access| !access.allows_found(Operation::Describe, &topic.name)) {
+        return Err(ErrorCode::TopicAuthorizationFailed.into());
+    }
+    let hosted = ctx.services.partitions.of_topic(topic.id).into_iter();
+    let led = hosted.filter_map(|partition| Some((partition.index(), partition.end_for_order()?)));
+    Ok(led.map(|(partition, (end, epoch))| OrderedEnd { partition, end, epoch }).collect())
+}
+
+pub(super) async fn list(ctx: &Context, asked: OrdersInquiry) -> Result<OrderList, ApiError> {
+    let image = ctx.services.metadata.image();
+    ctx.services.reconciled().await;
+    let is_in_effect = ctx.services.partitions.reconciled() >= image.index.next_offset;
+    let ids = asked.id.map_or(1..=u32::MAX, |id| id..=id);
+    let all = OrderPageInquiry { with_hashes: true, ..OrderPageInquiry::default() };
+    let OrderPage { cluster_id, orders, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
+    if next.is_some() && asked.id.is_none() {
+        let why = "there are too many orders for one response; use the `ottla` command of the broker's release";
+        return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
+    }
+    Ok(OrderList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders })
+}
+
+pub(super) async fn page(ctx: &Context, asked: OrderPageInquiry) -> Result<OrderPage, ApiError> {
+    page_of(ctx, &ctx.services.metadata.image(), asked.after.saturating_add(1)..=u32::MAX, &asked, PAGE_BYTES).await
+}
+
+/// The orders among `ids` that the client asks for and may know. It ends after it has passed about `bytes_max`.
+async fn page_of(
+    ctx: &Context,
+    image: &ClusterImage,
+    ids: RangeInclusive<u32>,
+    asked: &OrderPageInquiry,
+    bytes_max: usize,
+) -> Result<OrderPage, ApiError> {
+    let (archived, mut bytes, mut is_full) = (archived_up_to(image), 0, false);
+    let (mut orders, mut last_id) = (BTreeMap::new(), 0);
+    let mut visit = |facts: OrderFacts| {
+        is_full = bytes > bytes_max;
+        if is_full {
+            return ControlFlow::Break(());
+        }
+        last_id = facts.id;
+        bytes += 500 + 35 * facts.hashes.len() + 50 * facts.ends.len() + 200 * facts.nodes.len();
+        orders.extend(visible_facts(ctx, facts, asked).map(|facts| (last_id, facts)));
+        ControlFlow::Continue(())
+    };
+    visit_archive(&ctx.services, *ids.start()..=archived.min(*ids.end()), &mut visit).await?;
+    let mut later = image.orders.iter().filter(|state| ids.contains(&state.order.id) && state.order.id > archived);
+    let _ = later.try_for_each(|state| visit(facts_of(image, state)));
+    let next = is_full.then_some(last_id);
+    // What the metadata has kept of an archived order stands in if the archive has lost it.
+    let last = next.unwrap_or(*ids.end()).min(archived);
+    for state in image.orders.iter().filter(|state| (*ids.start()..=last).contains(&state.order.id)) {
+        if let Entry::Vacant(entry) = orders.entry(state.order.id)
+            && let Some(facts) = visible_facts(ctx, facts_of(image, state), asked)
+        {
+            entry.insert(facts);
+        }
+    }
+    Ok(OrderPage { cluster_id: image.cluster_id.to_string(), orders: orders.into_values().collect(), next })
+}
+
+/// `facts` without what the client has not asked for or may not know.
+fn visible_facts(ctx: &Context, mut facts: OrderFacts, asked: &OrderPageInquiry) -> Option<OrderFacts> {
+    let may_know = match facts.topic_id.is_empty() {
+        true => ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME),
+        false => ctx.may(Operation::Describe, ResourceType::Topic, &facts.topic),
+    };
+    let is_asked =
+        asked.topics.is_empty() || asked.topics.iter().any(|it| [&facts.topic, &facts.topic_id].contains(&it));
+    let is_broker = || asked.is_for_mirror && ctx.may(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME);
+    if !asked.with_hashes || !(ctx.may(Operation::Delete, ResourceType::Topic, &facts.topic) || is_broker()) {
+        (facts.salt, facts.hashes) = Default::default();
+    }
+    if !asked.with_hashes {
+        facts.ends = Vec::new();
+    }
+    (may_know && is_asked).then_some(facts)
+}
+
+pub(super) async fn keys(ctx: &Context, _: KeysInquiry) -> Result<NodeKeys, ApiError> {
+    ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
+    ctx.services.reconciled().await;
+    let (image, mut topics) = (ctx.services.metadata.image(), Vec::new());
+    for topic in image.topics.iter().filter(|topic| is_encrypted(&ctx.services, &image, &topic.name)) {
+        let hosted = ctx.services.partitions.of_topic(topic.id);
+        if hosted.is_empty() || !ctx.may(Operation::Describe, ResourceType::Topic, &topic.name) {
+            continue;
+        }
+        let whole = hosted.iter().filter_map(|it| it.rewritten()).filter(|it| it.is_wholly_encrypted).count();
+        let (name, generation) = (topic.name.to_string(), image.orders.key_generation(topic.id));
+        topics.push(TopicEncryption { name, generation, logs: hosted.len(), logs_pending: hosted.len() - whole });
+    }
+    let loaded_roots = ctx.services.partitions.key_ring().map(|ring| fingerprints(ring.root())).unwrap_or_default();
+    let needed = ctx.services.partitions.replication().tier().and_then(|tier| tier.meters().root_keys());
+    let tier_roots = needed.map(|needed| {
+        let counts = needed.into_iter().map(|(id, it)| (fingerprint(id), it.keys, it.restore_points));
+        counts
+            .map(|(fingerprint, data_keys, restore_points)| TierRootKey { fingerprint, data_keys, restore_points })
+            .collect()
+    });
+    Ok(NodeKeys { root: root_of(&ctx.services).unwrap_or_default(), topics, loaded_roots, tier_roots })
+}
+
+/// The fingerprint of the root key that wraps this node's ring.
+fn root_of(services: &Services) -> Option<String> {
+    services.partitions.key_ring().map(|ring| ring.note().root)
+}
+
+fn is_encrypted(services: &Services, image: &ClusterImage, topic: &str) -> bool {
+    services.config.load().encrypts(topic, &image.settings.of(ResourceKind::Topic, topic))
+}
+
+fn invalid(why: impl Into<String>) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, why.into())
+}

@@ -1,0 +1,37 @@
+//! The refusals of this node: all of them with Describe on the cluster, else those of the asker's own principal.
+
+use crate::context::Context;
+use ottla_admin::refusals::{NodeRefusals, RefusalsInquiry, RefusedRequest};
+use ottla_base::error::ApiError;
+use ottla_broker::authorizer::{Question, Requester};
+use ottla_broker::facts::refusals::KeptRefusal;
+use ottla_security::acl::{CLUSTER_NAME, Operation, Requirement, ResourceType};
+
+pub(super) async fn answer(ctx: &Context, _: RefusalsInquiry) -> Result<NodeRefusals, ApiError> {
+    let (table, is_everybodys) =
+        (&ctx.services.refusals, ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME));
+    // A client must not learn the name of a topic by sending its id.
+    let is_shown = |row: &KeptRefusal| {
+        is_everybodys || !row.is_by_id || ctx.may(Operation::Describe, ResourceType::Topic, &row.refused.resource)
+    };
+    let shown = |row: KeptRefusal| {
+        let is_allowed_now = row.denied.is_some_and(|(who, required, name)| is_allowed(ctx, &who, required, &name));
+        let remedies = if is_allowed_now { Vec::new() } else { row.refused.remedies };
+        RefusedRequest { nodes: vec![ctx.services.node.0], remedies, is_allowed_now, ..row.refused }
+    };
+    let rows = table.rows((!is_everybodys).then_some(&*ctx.principal));
+    Ok(NodeRefusals {
+        since_ms: table.since_ms(),
+        is_everybodys,
+        left_out: if is_everybodys { table.left_out() } else { 0 },
+        refusals: rows.into_iter().filter(is_shown).map(shown).collect(),
+    })
+}
+
+fn is_allowed(ctx: &Context, requester: &Requester, required: Requirement, name: &str) -> bool {
+    let allows = |operation, resource_type, name| {
+        ctx.services.authorize_caller(requester, Question { operation, resource_type, name, is_explicit: false })
+    };
+    allows(required.operation, required.resource_type, name)
+        || required.or_on_cluster.is_some_and(|operation| allows(operation, ResourceType::Cluster, CLUSTER_NAME))
+}

@@ -1,0 +1,34 @@
+//! Which memberships of roles count.
+
+use crate::acl_views::NO_AUTHORIZER;
+use crate::context::Context;
+use ottla_admin::roles::{DORMANT_BYTES_MAX, DORMANT_MAX, RoleFacts, RolesInquiry};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+/// Answers from the image, to a client that may list the ACLs.
+pub(super) async fn answer(ctx: &Context, inquiry: RolesInquiry) -> Result<RoleFacts, ApiError> {
+    let security = &ctx.services.logins.settings;
+    let settings =
+        security.authorizer.as_ref().ok_or_else(|| ApiError::new(ErrorCode::SecurityDisabled, NO_AUTHORIZER))?;
+    ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
+    let mut facts = RoleFacts {
+        allows_without_acl: settings.allows_without_acl,
+        reads_groups: security.reads_groups(),
+        is_super_user: inquiry.principal.as_ref().is_some_and(|principal| settings.super_users.contains(principal)),
+        ..RoleFacts::default()
+    };
+    let (image, mut dormant_bytes) = (ctx.services.metadata.image(), 0);
+    for membership in image.acls.memberships() {
+        if !image.acls.is_marked(&membership) {
+            facts.dormant_count += 1;
+            dormant_bytes += membership.role.len() + membership.member.len();
+            if facts.dormant_count <= DORMANT_MAX && dormant_bytes <= DORMANT_BYTES_MAX {
+                facts.dormant.push((membership.role, membership.member));
+            }
+        } else if inquiry.principal.as_ref() == Some(&membership.member) {
+            facts.roles.push(membership.role);
+        }
+    }
+    Ok(facts)
+}

@@ -1,0 +1,96 @@
+//! What the partitions that this broker leads have in the tier, and whether they are encrypted; and rebuilds.
+
+use crate::context::Context;
+use crate::tier_survey::{survey_bucket, survey_tier};
+use ottla_admin::tier::{RebuildProgress, RebuildTier, TierInquiry, TierReport};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::phrases::{byte_size, grouped};
+use ottla_metadata::gate::features::TIER_INDEXES;
+use ottla_metadata::local_gate::check_features;
+use ottla_metadata::tier::{TierNote, TierOwner, TierStanding, indexes_of};
+use ottla_metadata::{ClusterImage, ManifestChange, change_manifest};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+/// The memory that a run takes while a rebuild holds it. A rebuild may use half of the memory limit.
+const REBUILT_RUN_BYTES: u64 = 400;
+/// A rebuild lists all runs in the metadata until they are indexed again. More would not fit into a restore point.
+const REBUILT_RUNS_MAX: u64 = 20_000_000;
+
+pub(super) async fn answer(ctx: &Context, asked: TierInquiry) -> Result<TierReport, ApiError> {
+    let may_describe = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);
+    asked.topic.iter().try_for_each(|topic| ctx.require(Operation::Describe, ResourceType::Topic, topic))?;
+    let image = ctx.services.metadata.image();
+    let mut topics = match asked.topic.as_deref().map(|name| image.topics.by_name(name)) {
+        Some(None) => Vec::new(),
+        named => survey_tier(&ctx.services, named.flatten().map(|topic| topic.id)),
+    };
+    topics.retain(|topic| may_describe(&topic.name));
+    let of_one = topics.first_mut().filter(|_| asked.topic.is_some());
+    let may_see_bucket = |_: &_| ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
+    Ok(TierReport {
+        bucket: survey_bucket(&ctx.services).filter(may_see_bucket),
+        partitions: of_one.map(|topic| std::mem::take(&mut topic.partitions)).unwrap_or_default(),
+        topics: topics.into_iter().map(|topic| (topic.name, topic.facts)).collect(),
+    })
+}
+
+pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<RebuildProgress, ApiError> {
+    ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
+    let (metadata, invalid) = (&ctx.services.metadata, |why| ApiError::new(ErrorCode::InvalidRequest, why));
+    ctx.services.partitions.replication().tier().ok_or_else(|| invalid("ottla.tier.url is not set on this broker"))?;
+    let image = metadata.image();
+    let standing = TierStanding::of(&image);
+    if asked.starts && !matches!(standing, TierStanding::Rebuilding(_)) {
+        if matches!(standing, TierStanding::Adopted(_)) {
+            return Err(invalid("this cluster has not claimed the bucket yet; `ottla status` says what it waits for"));
+        }
+        check_features(metadata, [&TIER_INDEXES])?;
+        if !image.tier.is_used() {
+            return Err(invalid("this cluster has never used the bucket; `ottla restore-cluster` restores a lost one"));
+        }
+        check_rebuild_fits(&image, ctx.services.env.memory().shares().limit_bytes)?;
+        let before = image.tier.owner;
+        let after = TierOwner { other: before.other.or(Some(before.generation)), ..before };
+        let start = ctx.administer(move |services, log| async move {
+            let standing = TierStanding::Rebuilding(standing.awaits_manifest());
+            change_manifest(&services.metadata, ManifestChange::Standing { before, after, standing }).await?;
+            log.note(format_args!("rebuild of the tier's manifest started"));
+            Ok::<_, ApiError>(())
+        });
+        start.await?;
+    }
+    let image = metadata.image();
+    let missing_ranges = TierNote::MissingRanges.get(&image).unwrap_or(0).unsigned_abs();
+    Ok(RebuildProgress { is_running: matches!(TierStanding::of(&image), TierStanding::Rebuilding(_)), missing_ranges })
+}
+
+/// A rebuild cannot be cancelled, and tiered topics reject writes until it ends. So one that cannot end must not start.
+fn check_rebuild_fits(image: &ClusterImage, memory_bytes: usize) -> Result<(), ApiError> {
+    let runs: u64 = indexes_of(&image.tier).summaries().map(|(_, summary)| u64::from(summary.runs)).sum();
+    rebuild_obstacle(runs, memory_bytes as u64).map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::InvalidRequest, why)))
+}
+
+fn rebuild_obstacle(runs: u64, memory_bytes: u64) -> Option<String> {
+    let (needed, listed) = (2 * REBUILT_RUN_BYTES * runs, format!("the tier's indexes list {} runs", grouped(runs)));
+    if runs > REBUILT_RUNS_MAX {
+        let most = grouped(REBUILT_RUNS_MAX);
+        return Some(format!(
+            "{listed}, and a rebuild handles {most}. Restore the damaged objects, or delete old records"
+        ));
+    }
+    (needed > memory_bytes).then(|| {
+        format!("{listed}. To rebuild them, raise ottla.memory.bytes to {} on every broker", byte_size(needed))
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_rebuild_that_cannot_end_is_rejected() {
+        assert_eq!(rebuild_obstacle(1_000_000, 1 << 30), None);
+        assert!(rebuild_obstacle(2_000_000, 1 << 30).unwrap().contains("ottla.memory.bytes"));
+        assert!(rebuild_obstacle(REBUILT_RUNS_MAX + 1, u64::MAX).unwrap().contains("20,000,000"));
+    }
+}

@@ -1,0 +1,53 @@
+//! The version of this broker, and the feature levels and capabilities of all nodes.
+
+use crate::context::Context;
+use ottla_admin::nodes::NodeStatusInquiry;
+use ottla_admin::upgrade::{NodeVersion, UpgradeInquiry, UpgradeReport, UpgradeStatus};
+use ottla_base::error::ApiError;
+use ottla_base::ids::BrokerId;
+use ottla_base::version;
+use ottla_metadata::gate::capabilities::Capability;
+use ottla_metadata::local_gate::node_levels;
+use ottla_metadata::{Broker, ClusterImage};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+pub(super) async fn report(ctx: &Context, _: UpgradeInquiry) -> Result<UpgradeReport, ApiError> {
+    ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
+    let voters = voters_seen_by_observer(ctx).await;
+    let image = ctx.services.metadata.image();
+    let levels = node_levels(&ctx.services.metadata, &voters);
+    let latest_level = levels.nodes.values().flatten().copied().max().unwrap_or(0);
+    let finalized = levels.finalized >= latest_level;
+    let nodes = levels.nodes.iter().map(|(id, level)| NodeVersion {
+        id: id.0,
+        level: *level,
+        capabilities: level.and(image.brokers.by_id(*id)).map(|broker| capabilities(&image, broker)),
+        ..NodeVersion::default()
+    });
+    Ok(UpgradeReport {
+        version: version::VERSION.to_owned(),
+        commit: version::commit().to_owned(),
+        metadata_offset: image.index.next_offset,
+        status: UpgradeStatus {
+            finalized_level: levels.finalized,
+            latest_level,
+            finalized,
+            can_roll_back: !finalized,
+            nodes: nodes.collect(),
+        },
+    })
+}
+
+/// A broker outside the quorum learns of the voters only through its health checks.
+async fn voters_seen_by_observer(ctx: &Context) -> Vec<BrokerId> {
+    let reporter = ctx.services.node_reporter.get().filter(|_| ctx.services.metadata.controllers().is_empty());
+    match reporter.and_then(|report| report(NodeStatusInquiry::default())) {
+        Some(report) => report.await.voters.into_iter().map(BrokerId).collect(),
+        None => Vec::new(),
+    }
+}
+
+fn capabilities(image: &ClusterImage, broker: &Broker) -> Vec<String> {
+    let declared = Capability::ALL.into_iter().filter(|capability| capability.is_declared(image, broker));
+    declared.map(|capability| capability.name().to_owned()).collect()
+}

@@ -1,0 +1,322 @@
+//! The health of this node and its cluster: the conditions that hold, whether the node has caught up since its start,
+//! and whether it may be stopped.
+//!
+//! One task asks the leader of the quorum every second and writes the log. Invariants: only `may_stop` waits for
+//! another node. A node that has caught up stays so. What is not known is a reason not to stop.
+
+pub mod cluster;
+mod disks;
+mod finding;
+mod mirrors;
+mod quorum;
+mod replicas;
+mod survey;
+mod tier;
+mod users;
+mod warnings;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use self::finding::{HealthFinding, counted};
+use self::mirrors::MirrorHealth;
+use self::quorum::{OwnIdentity, PULL_INTERVAL_MS, QuorumView};
+use self::replicas::ReplicaSurvey;
+use self::tier::TierHealth;
+use self::users::FormattedUsers;
+use self::warnings::{ConditionLog, CopyLog, CopyProgress};
+use ottla_admin::nodes::{ClusterSurvey, QuorumFacts};
+use ottla_api::Services;
+use ottla_base::ids::TopicIdPartition;
+use ottla_broker::deadlines::millis;
+use ottla_metadata::{ClusterImage, ImageIndex, MetadataRecord, QuorumInquiry, QuorumState, Unreached};
+use ottla_metrics::Condition;
+
+/// The pause between two looks; the shorter one during an election, and while a node that has just started catches up.
+const PAUSE: Duration = Duration::from_secs(1);
+const SHORT_PAUSE: Duration = Duration::from_millis(250);
+const JUST_STARTED: Duration = Duration::from_secs(10);
+
+/// How often `may_stop` looks whether the voters have answered anew.
+const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
+
+const NO_CONTROLLER: &str = "no active controller answers, so the state of the cluster is not known";
+
+/// The health of a node.
+pub struct Health {
+    services: Arc<Services>,
+    inquiry: QuorumInquiry,
+    users: FormattedUsers,
+    mirrors: MirrorHealth,
+    tier: TierHealth,
+    survey: Mutex<Arc<ReplicaSurvey>>,
+    /// With the image and the `min.insync.replicas` that it was made of.
+    cluster_survey: Mutex<((ImageIndex, i32), ClusterSurvey)>,
+    last: Mutex<Arc<HealthLook>>,
+    /// Those of the last view, also when the quorum is lost.
+    voters: Mutex<Vec<i32>>,
+    has_caught_up: AtomicBool,
+    /// The quorum has had a voter with this node's id since its start: between its removal and the addition of this
+    /// node, nothing else tells that one is to come.
+    has_been_voter: AtomicBool,
+}
+
+/// What the task saw last.
+#[derive(Default)]
+struct HealthLook {
+    /// `None` without a leader that most voters answer.
+    view: Option<QuorumView>,
+    findings: Vec<HealthFinding>,
+    /// Committed records that the replicas outside the ISR lack.
+    records_behind: i64,
+}
+
+impl Health {
+    /// `formatted`: the records that this node's directory was formatted with.
+    pub fn new(services: Arc<Services>, inquiry: QuorumInquiry, formatted: Vec<MetadataRecord>) -> Health {
+        let is_first_start =
+            services.metadata.voter_directory().is_some() && services.metadata.image().cluster_id.is_none();
+        let users = FormattedUsers::new(formatted, is_first_start);
+        let (mirrors, tier, survey, cluster_survey, last, voters, has_caught_up, has_been_voter) = Default::default();
+        Health {
+            services,
+            inquiry,
+            users,
+            mirrors,
+            tier,
+            survey,
+            cluster_survey,
+            last,
+            voters,
+            has_caught_up,
+            has_been_voter,
+        }
+    }
+
+    /// Every condition that holds.
+    pub fn findings(&self) -> Vec<HealthFinding> {
+        let (image, last) = (self.services.metadata.image(), self.last.lock().clone());
+        let mut found = last.findings.clone();
+        if let behind @ 1.. = self.replicas_behind(&image) {
+            let (replicas, records) = (counted(behind, "replica"), last.records_behind);
+            let details = format!("{replicas} not in sync, at least {records} records behind");
+            found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
+        }
+        if self.services.env.memory().has_rejected_lately(self.services.env.wall_ms()) {
+            let details = "in the last minute; this node's log names the limit".to_owned();
+            found.push(HealthFinding { condition: &ottla_metrics::STATE_LIMITED, details });
+        }
+        found.extend(disks::findings(&self.services));
+        found.extend(self.users.findings(&self.services, &image));
+        found.extend(self.mirrors.findings(&self.services));
+        found.extend(self.tier.findings(&self.services, &image));
+        found
+    }
+
+    /// The same, one per line.
+    pub fn conditions(&self) -> String {
+        self.findings().iter().map(|finding| format!("{finding}\n")).collect()
+    }
+
+    /// The conditions, then fenced brokers and partitions in trouble, one per line.
+    pub fn problems(&self) -> String {
+        self.conditions() + &self.survey(&self.services.metadata.image()).cluster_problems
+    }
+
+    /// Committed records that this node's replicas outside the ISR lack.
+    pub fn records_behind(&self) -> i64 {
+        self.last.lock().records_behind
+    }
+
+    /// Why this node has not caught up since its start; `None` once it has.
+    pub fn not_caught_up(&self) -> Option<&'static str> {
+        if self.has_caught_up.load(Ordering::Relaxed) {
+            return None;
+        }
+        let (services, last) = (&self.services, self.last.lock().clone());
+        let Some(view) = &last.view else { return Some(NO_CONTROLLER) };
+        if services.metadata.applied_end() < view.committed {
+            return Some("this node lacks metadata");
+        }
+        let (config, image) = (services.config.load(), services.metadata.image());
+        // Before its new registration, the ISRs in the image are those of its last run.
+        let own = image.brokers.by_id(services.node).filter(|own| own.incarnation == services.metadata.incarnation());
+        if config.has_role("broker") && own.is_none_or(|own| own.fenced) {
+            return Some("the controller has not unfenced this broker yet");
+        }
+        if self.replicas_behind(&image) > 0 {
+            return Some("replicas of this node are not in the ISR yet");
+        }
+        let joins = config.broker().controller_quorum_auto_join_enable || self.has_been_voter.load(Ordering::Relaxed);
+        let behind = view.voter_behind(self.identity(), joins);
+        self.has_caught_up.fetch_or(behind.is_none(), Ordering::Relaxed);
+        behind
+    }
+
+    /// What a stop costs whenever it is made; or the reasons not to stop now. A voter counts only if it answers after
+    /// this call began: the node that was stopped a moment ago must not.
+    pub async fn may_stop(&self) -> Result<Vec<String>, Vec<String>> {
+        let (env, silence) = (&self.services.env, self.silence());
+        // Four heartbeats of the quorum, and one pull of a broker outside it.
+        let deadline = env.now() + silence * 2 / 5 + Duration::from_millis(PULL_INTERVAL_MS.unsigned_abs());
+        let unknown = || vec![NO_CONTROLLER.to_owned()];
+        let state = self.inquiry.ask_leader(silence * 2 / 5).await.ok_or_else(unknown)?;
+        let first = QuorumView::new(state, silence.as_millis() as i64, 0);
+        self.judge_stop(&first)?;
+        let (now_ms, committed) = (first.now_ms(), first.state.high_watermark);
+        let mut view = QuorumView { heard_since_ms: now_ms, pulled_since_ms: now_ms, committed, ..first };
+        loop {
+            let verdict = self.judge_stop(&view);
+            if verdict.is_ok() || env.now() >= deadline {
+                return verdict;
+            }
+            env.sleep(CONFIRM_PAUSE).await;
+            let state = self.inquiry.ask_leader(silence * 2 / 5).await;
+            view.state = state.filter(|state| state.leader == view.state.leader).ok_or_else(unknown)?;
+        }
+    }
+
+    /// As [`Health::may_stop`], by what was seen last.
+    pub fn seemed_free_to_stop(&self) -> bool {
+        self.last_verdict_on_stop().is_ok()
+    }
+
+    /// The same, with the costs or the reasons.
+    pub(crate) fn last_verdict_on_stop(&self) -> Result<Vec<String>, Vec<String>> {
+        let last = self.last.lock().clone();
+        self.judge_stop(last.view.as_ref().ok_or_else(|| vec![NO_CONTROLLER.to_owned()])?)
+    }
+
+    /// The quorum as it was seen last; `None` without a leader that most voters answer.
+    pub(crate) fn quorum_facts(&self) -> Option<QuorumFacts> {
+        self.last.lock().view.as_ref().map(QuorumView::facts)
+    }
+
+    /// The voters of the last quorum that had a leader.
+    pub(crate) fn voters(&self) -> Vec<i32> {
+        self.voters.lock().clone()
+    }
+
+    /// All brokers and partitions of the current image. It is surveyed once, when it is first asked about.
+    pub(crate) fn cluster_survey(&self) -> ClusterSurvey {
+        let (config, mut kept) = (self.services.config.load(), self.cluster_survey.lock());
+        let (image, min_isr) = (self.services.metadata.image(), config.broker().min_insync_replicas);
+        if kept.0 != (image.index, min_isr) {
+            *kept = ((image.index, min_isr), survey::survey_cluster(&image, &config.inter_broker_listener(), min_isr));
+        }
+        kept.1.clone()
+    }
+
+    fn judge_stop(&self, view: &QuorumView) -> Result<Vec<String>, Vec<String>> {
+        // Read before the image, which therefore has at least these entries.
+        let applied_end = self.services.metadata.applied_end();
+        let (image, me) = (self.services.metadata.image(), self.identity());
+        let (survey, mut objections) = (self.survey(&image), view.objections(me, &image));
+        objections.extend(survey.objections.iter().cloned().chain(disks::objection(&self.services)));
+        if applied_end < view.committed {
+            objections.push("this node lacks metadata, so the ISRs are not known".into());
+        }
+        match survey.too_few_replicas {
+            _ if !objections.is_empty() => Err(objections),
+            _ if view.is_alone(me, &image) => {
+                Ok(vec!["this node is the whole cluster: nothing is served without it".into()])
+            }
+            0 => Ok(Vec::new()),
+            count => Ok(vec![format!("{} with too few replicas to do without this node", counted(count, "partition"))]),
+        }
+    }
+
+    /// Looks and logs; never returns. `looked` is called after each look.
+    pub async fn watch(&self, looked: impl Fn()) {
+        let (services, mut conditions, mut copies) = (&self.services, ConditionLog::default(), CopyLog::default());
+        let started = services.env.now();
+        loop {
+            let (view, findings) = self.ask_quorum().await;
+            let is_voter = view.as_ref().is_some_and(|view| view.has_voter(services.node));
+            self.has_been_voter.fetch_or(is_voter, Ordering::Relaxed);
+            if let Some(view) = &view {
+                *self.voters.lock() = view.state.voters.iter().map(|voter| voter.id.0).collect();
+            }
+            let survey = self.survey(&services.metadata.image());
+            let records_behind = self.lag(&survey.behind);
+            let is_electing = view.is_none() && findings.iter().all(|one| one.condition != &Condition::REFUSED);
+            *self.last.lock() = Arc::new(HealthLook { view, findings, records_behind });
+            let (now, session) = (services.env.now(), services.config.load().broker().broker_session_timeout_ms);
+            conditions.note(&self.findings(), now, millis(session));
+            let progress = CopyProgress {
+                replicas: survey.behind.len() + survey.arriving.len(),
+                records_left: records_behind + self.lag(&survey.arriving),
+                bytes_in: services.partitions.replication().figures.bytes_in.load(Ordering::Relaxed),
+            };
+            copies.note(progress, now);
+            looked();
+            let is_joining = self.not_caught_up().is_some() && now < started + JUST_STARTED;
+            services.env.sleep(if is_electing || is_joining { SHORT_PAUSE } else { PAUSE }).await;
+        }
+    }
+
+    /// Asks the leader; and every controller, if there is no leader or a voter is silent: their failures say why.
+    async fn ask_quorum(&self) -> (Option<QuorumView>, Vec<HealthFinding>) {
+        let (silence, earlier) = (self.silence(), self.last.lock().view.as_ref().map(|view| view.state.high_watermark));
+        let view = |state: QuorumState| {
+            let committed = earlier.unwrap_or(state.high_watermark);
+            Some(QuorumView::new(state, silence.as_millis() as i64, committed)).filter(QuorumView::has_majority)
+        };
+        let mut best = self.inquiry.ask_leader(silence).await.and_then(view);
+        let (mut silent, mut found) = (Vec::new(), Vec::new());
+        if !best.as_ref().is_some_and(QuorumView::is_complete) {
+            for answer in self.inquiry.ask_all(silence).await {
+                match answer {
+                    Ok(state) => best = best.or_else(|| view(state?)),
+                    Err(Unreached::Silent(why)) => silent.push(why),
+                    Err(Unreached::Refused(details)) => {
+                        found.push(HealthFinding { condition: &Condition::REFUSED, details })
+                    }
+                }
+            }
+        }
+        match &best {
+            Some(view) => found.extend(view.findings(self.identity())),
+            None => {
+                let details = if silent.is_empty() { "no leader is elected".into() } else { silent.join("; ") };
+                found.insert(0, HealthFinding { condition: &Condition::NO_CONTROLLER, details });
+            }
+        }
+        (best, found)
+    }
+
+    fn survey(&self, image: &ClusterImage) -> Arc<ReplicaSurvey> {
+        let min_isr = self.services.config.load().broker().min_insync_replicas;
+        let mut survey = self.survey.lock();
+        if survey.made_of != (image.index, min_isr) {
+            *survey = Arc::new(ReplicaSurvey::of(image, self.services.node, min_isr));
+        }
+        survey.clone()
+    }
+
+    /// Replicas outside the ISR, without those of a data directory that is offline: they cannot catch up.
+    fn replicas_behind(&self, image: &ClusterImage) -> usize {
+        let (partitions, survey) = (&self.services.partitions, self.survey(image));
+        if partitions.log_dirs().offline().0 == 0 {
+            return survey.behind.len();
+        }
+        let is_offline = |id: TopicIdPartition| partitions.hosted(id).is_ok_and(|held| held.directory().is_none());
+        survey.behind.iter().filter(|id| !is_offline(**id)).count()
+    }
+
+    fn lag(&self, replicas: &[TopicIdPartition]) -> i64 {
+        replicas.iter().filter_map(|id| self.services.partitions.hosted(*id).ok()?.lag()).sum()
+    }
+
+    fn identity(&self) -> OwnIdentity {
+        OwnIdentity { node: self.services.node, directory: self.services.metadata.voter_directory() }
+    }
+
+    /// How long a voter may be silent.
+    fn silence(&self) -> Duration {
+        millis(self.services.config.load().broker().controller_quorum_fetch_timeout_ms.max(500))
+    }
+}

@@ -1,0 +1,243 @@
+//! What the leader's description of the quorum means for this node. Pure.
+//!
+//! Invariant: times are compared on the leader's clock only.
+
+use crate::health::finding::HealthFinding;
+use ottla_admin::nodes::{QuorumFacts, QuorumMemberFacts};
+use ottla_base::ids::{BrokerId, KafkaUuid, Offset, WallMillis};
+use ottla_metadata::{ClusterImage, QuorumReplica, QuorumState};
+use ottla_metrics::Condition;
+
+/// A broker outside the quorum asks for metadata at least this often.
+pub const PULL_INTERVAL_MS: i64 = 1000;
+
+/// This node, as the quorum knows it.
+#[derive(Clone, Copy)]
+pub struct OwnIdentity {
+    pub node: BrokerId,
+    /// `None` on a node that is no controller.
+    pub directory: Option<KafkaUuid>,
+}
+
+/// A description of the quorum, and what is demanded of a voter in it.
+#[derive(Clone)]
+pub struct QuorumView {
+    pub state: QuorumState,
+    /// A voter answers if the leader has heard of it since then.
+    pub heard_since_ms: WallMillis,
+    /// The same for a node outside the quorum.
+    pub pulled_since_ms: WallMillis,
+    /// A voter lags if its log ends before this: the high watermark of an earlier description.
+    pub committed: Offset,
+}
+
+impl OwnIdentity {
+    fn is(self, voter: &QuorumReplica) -> bool {
+        // Voters that are a setting have no directory on either side.
+        voter.id == self.node && self.directory == Some(voter.directory)
+    }
+}
+
+impl QuorumView {
+    /// A view in which a voter may be silent for `silence_ms`.
+    pub fn new(state: QuorumState, silence_ms: i64, committed: Offset) -> QuorumView {
+        let view = QuorumView { state, heard_since_ms: 0, pulled_since_ms: 0, committed };
+        let heard_since_ms = view.now_ms().saturating_sub(silence_ms).max(0);
+        QuorumView { heard_since_ms, pulled_since_ms: heard_since_ms - PULL_INTERVAL_MS, ..view }
+    }
+
+    /// When the leader described the quorum: it has just heard of itself.
+    pub fn now_ms(&self) -> WallMillis {
+        self.state.voters.iter().map(|voter| voter.fetched_ms).max().unwrap_or(0)
+    }
+
+    /// True if most voters answer the leader. A leader without them decides nothing.
+    pub fn has_majority(&self) -> bool {
+        self.state.voters.iter().filter(|voter| self.answers(voter)).count() >= self.majority()
+    }
+
+    /// True if every voter answers.
+    pub fn is_complete(&self) -> bool {
+        self.state.voters.iter().all(|voter| self.answers(voter))
+    }
+
+    /// The voters and the observers, for the overview.
+    pub fn facts(&self) -> QuorumFacts {
+        let QuorumState { leader, leader_epoch, high_watermark, voters, observers, nodes } = &self.state;
+        let member = |replica: &QuorumReplica, is_voter: bool| {
+            let endpoint = nodes.iter().find(|(id, _)| *id == replica.id).and_then(|(_, endpoints)| endpoints.first());
+            QuorumMemberFacts {
+                node: replica.id.0,
+                is_voter,
+                address: endpoint.map(|endpoint| endpoint.address.to_string()),
+                answers: if is_voter { self.answers(replica) } else { replica.fetched_ms >= self.pulled_since_ms },
+                heard_ms: (replica.fetched_ms >= 0).then(|| self.now_ms().saturating_sub(replica.fetched_ms).max(0)),
+                behind: (replica.log_end >= 0).then(|| high_watermark.saturating_sub(replica.log_end).max(0)),
+            }
+        };
+        let members = voters.iter().map(|one| member(one, true)).chain(observers.iter().map(|one| member(one, false)));
+        let members = members.collect();
+        QuorumFacts { leader: leader.0, epoch: *leader_epoch, high_watermark: *high_watermark, members }
+    }
+
+    /// What is wrong with the voters.
+    pub fn findings(&self, me: OwnIdentity) -> Vec<HealthFinding> {
+        let mut found = Vec::new();
+        if me.directory.is_some() && self.own_voter(me).is_none() {
+            let details = match self.state.voters.iter().find(|voter| voter.id == me.node) {
+                Some(old) => format!("{} is its earlier disk; remove that voter and add this one", named(old)),
+                None => "it has no vote until it is added to the voters".to_owned(),
+            };
+            found.push(HealthFinding { condition: &Condition::OBSERVER, details });
+        }
+        let count = self.state.voters.len();
+        for voter in &self.state.voters {
+            if !self.answers(voter) {
+                let details =
+                    format!("{}, one of {count}, is silent towards controller {}", named(voter), self.state.leader);
+                found.push(HealthFinding { condition: &Condition::VOTER_SILENT, details });
+            } else if self.lags(voter) {
+                let behind = self.state.high_watermark.saturating_sub(voter.log_end.max(0));
+                let details = format!("{} is {behind} entries of metadata behind", named(voter));
+                found.push(HealthFinding { condition: &Condition::VOTER_LAGS, details });
+            }
+        }
+        found
+    }
+
+    /// Why the voter of this node has not caught up. A controller that is no voter, never was one and does not join by
+    /// itself has nothing to wait for.
+    pub fn voter_behind(&self, me: OwnIdentity, joins: bool) -> Option<&'static str> {
+        me.directory?;
+        match self.own_voter(me) {
+            Some(own) => (!self.counts(own)).then_some("the voter of this node has not caught up"),
+            None => (joins || self.has_voter(me.node)).then_some("this controller is not a voter yet"),
+        }
+    }
+
+    /// True if a voter has this node id, with whichever disk.
+    pub fn has_voter(&self, node: BrokerId) -> bool {
+        self.state.voters.iter().any(|voter| voter.id == node)
+    }
+
+    /// True if the cluster is this node and nothing else.
+    pub fn is_alone(&self, me: OwnIdentity, image: &ClusterImage) -> bool {
+        self.state.voters.iter().all(|voter| me.is(voter)) && image.brokers.iter().all(|broker| broker.id == me.node)
+    }
+
+    /// What speaks against stopping this node, as far as the quorum tells.
+    pub fn objections(&self, me: OwnIdentity, image: &ClusterImage) -> Vec<String> {
+        if self.is_alone(me, image) {
+            return Vec::new();
+        }
+        let mut objections = Vec::new();
+        // A node that is shutting down answers until its last moment.
+        let stays = |id: BrokerId| image.brokers.by_id(id).is_none() || image.brokers.is_active(id);
+        let others = self.state.voters.iter().filter(|voter| !me.is(voter));
+        let left = others.filter(|voter| self.counts(voter) && stays(voter.id)).count();
+        let (all, needed) = (self.state.voters.len(), self.majority());
+        if left < needed {
+            objections
+                .push(format!("the quorum would be lost: it needs {needed} of {all} voters, and {left} would be left"));
+        }
+        // Until it is fenced, a broker that is gone stays in every ISR.
+        let unfenced = image.brokers.iter().filter(|broker| !broker.fenced && broker.id != me.node);
+        for broker in unfenced.filter(|broker| self.is_gone(broker.id)) {
+            objections.push(format!("broker {} does not answer and is not fenced yet", broker.id));
+        }
+        objections
+    }
+
+    /// True unless the leader hears of this node, as voter or observer.
+    fn is_gone(&self, node: BrokerId) -> bool {
+        let voters = self.state.voters.iter().map(|voter| (voter.id, self.answers(voter)));
+        let observers = self.state.observers.iter().map(|one| (one.id, one.fetched_ms >= self.pulled_since_ms));
+        !voters.chain(observers).any(|(id, is_heard)| id == node && is_heard)
+    }
+
+    fn own_voter(&self, me: OwnIdentity) -> Option<&QuorumReplica> {
+        self.state.voters.iter().find(|voter| me.is(voter))
+    }
+
+    fn majority(&self) -> usize {
+        self.state.voters.len() / 2 + 1
+    }
+
+    fn answers(&self, voter: &QuorumReplica) -> bool {
+        voter.fetched_ms >= self.heard_since_ms
+    }
+
+    fn lags(&self, voter: &QuorumReplica) -> bool {
+        voter.log_end < self.committed.min(self.state.high_watermark)
+    }
+
+    fn counts(&self, voter: &QuorumReplica) -> bool {
+        self.answers(voter) && !self.lags(voter)
+    }
+}
+
+/// A voter with what `remove-controller` asks for.
+fn named(voter: &QuorumReplica) -> String {
+    match voter.directory.is_zero() {
+        true => format!("voter {}", voter.id),
+        false => format!("voter {} with directory {}", voter.id, voter.directory),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_metadata::{Broker, MetadataRecord};
+
+    const NOW_MS: i64 = 100_000;
+    const ME: OwnIdentity = OwnIdentity { node: BrokerId(1), directory: Some(KafkaUuid(101)) };
+
+    /// Voters 1, 2 and so on, each with how long it is silent and where its log ends; 10 entries are committed.
+    fn view(voters: &[(i64, Offset)]) -> QuorumView {
+        let voter = |(id, (silent_ms, log_end)): (i32, &(i64, Offset))| QuorumReplica {
+            id: BrokerId(id),
+            directory: KafkaUuid(100 + id as u128),
+            log_end: *log_end,
+            fetched_ms: NOW_MS - silent_ms,
+            caught_up_ms: -1,
+        };
+        let (voters, observers, nodes) = ((1..).zip(voters).map(voter).collect(), Vec::new(), Vec::new());
+        let state = QuorumState { leader: BrokerId(1), leader_epoch: 1, high_watermark: 10, voters, observers, nodes };
+        QuorumView::new(state, 2000, 10)
+    }
+
+    fn with_broker(id: i32) -> ClusterImage {
+        ClusterImage::default().replay(&[MetadataRecord::RegisterBroker(Broker { fenced: false, ..Broker::plain(id) })])
+    }
+
+    #[test]
+    fn a_voter_may_stop_if_most_voters_stay_and_have_everything() {
+        let may_stop = |voters: &[(i64, Offset)]| view(voters).objections(ME, &with_broker(1)).is_empty();
+        let (good, silent, behind) = ((0, 10), (2001, 10), (0, 9));
+        assert!(may_stop(&[good]) && may_stop(&[good; 3]) && may_stop(&[good, good, good, good, silent]));
+        assert!(may_stop(&[behind, good, good]), "nothing depends on this one");
+        assert!(!may_stop(&[good; 2]) && !may_stop(&[good, good, silent]) && !may_stop(&[good, good, behind]));
+        assert!(!view(&[good]).objections(ME, &with_broker(2)).is_empty(), "broker 2 needs its controller");
+        let unfenced = view(&[good, good, good, good, silent]).objections(ME, &with_broker(5));
+        assert_eq!(unfenced, ["broker 5 does not answer and is not fenced yet"]);
+        assert_eq!(view(&[good; 3]).objections(ME, &with_broker(4)).len(), 1, "the leader has never heard of it");
+        let leaving = Broker { shutting_down: Some(5), ..Broker::plain(3) };
+        let image = ClusterImage::default().replay(&[MetadataRecord::RegisterBroker(leaving)]);
+        assert_eq!(view(&[good; 3]).objections(ME, &image).len(), 1, "voter 3 is about to end");
+    }
+
+    #[test]
+    fn silent_and_lagging_voters_and_a_replaced_disk_are_found() {
+        let conditions =
+            |view: &QuorumView, me| view.findings(me).iter().map(|one| one.condition.name).collect::<Vec<_>>();
+        let seen = view(&[(5000, 10), (0, 10), (0, 3)]);
+        assert_eq!(conditions(&seen, ME), ["voter_silent", "voter_lags"]);
+        assert!(seen.findings(ME)[1].details.ends_with("is 7 entries of metadata behind"));
+        let replaced = OwnIdentity { directory: Some(KafkaUuid(999)), ..ME };
+        assert_eq!(conditions(&seen, replaced)[0], "only_observer");
+        assert!(seen.voter_behind(replaced, false).is_some() && seen.voter_behind(ME, false).is_some());
+        let new = OwnIdentity { node: BrokerId(4), ..replaced };
+        assert!(seen.voter_behind(new, false).is_none() && seen.voter_behind(new, true).is_some());
+        assert!(seen.has_majority() && !view(&[(0, 10), (5000, 10), (5000, 10)]).has_majority());
+    }
+}

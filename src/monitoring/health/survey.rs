@@ -1,0 +1,90 @@
+//! What an image says of all brokers and partitions, for the overview. One walk over all partitions. Pure.
+
+use crate::health::cluster::why_offline;
+use crate::health::replicas::min_isr_of;
+use ottla_admin::nodes::{ClusterSurvey, SurveyedBroker};
+use ottla_base::ids::{BrokerId, internal_topics};
+use ottla_metadata::{ClusterImage, PartitionRegistration};
+
+/// `listener` is the one whose addresses are shown.
+pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32) -> ClusterSurvey {
+    let mut survey = ClusterSurvey { metadata_offset: image.index.next_offset, ..ClusterSurvey::default() };
+    for broker in image.brokers.iter() {
+        let endpoint = broker.endpoints.iter().find(|endpoint| endpoint.listener == listener);
+        let surveyed = SurveyedBroker {
+            address: endpoint.map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port)),
+            rack: broker.rack.clone(),
+            is_fenced: broker.fenced,
+            is_stopping: broker.shutting_down.is_some(),
+            ..SurveyedBroker::default()
+        };
+        survey.brokers.insert(broker.id.0, surveyed);
+    }
+    // The topics of users are named first.
+    let topics = |internal| image.topics.iter().filter(move |it| internal_topics::is_internal(&it.name) == internal);
+    for topic in topics(false).chain(topics(true)) {
+        if !internal_topics::is_internal(&topic.name) {
+            (survey.topics, survey.partitions) = (survey.topics + 1, survey.partitions + topic.partitions.len());
+        }
+        let min_isr = min_isr_of(image, &topic.name, default_min_isr);
+        for (index, partition) in (0..).zip(&topic.partitions) {
+            for replica in &partition.replicas {
+                let unregistered = || SurveyedBroker { is_fenced: true, ..SurveyedBroker::default() };
+                let broker = survey.brokers.entry(replica.0).or_insert_with(unregistered);
+                broker.hosted += 1;
+                broker.led += usize::from(partition.leader == Some(*replica));
+            }
+            let name = (&*topic.name, index);
+            let (in_sync, replicas) = (partition.isr.len(), partition.replicas.len());
+            if partition.leader.is_none() {
+                let eligible = partition.isr.iter().chain(&partition.elr).map(|broker| broker.0);
+                survey.offline.note(name, eligible, || why_offline(image, partition));
+            } else if in_sync < min_isr.min(replicas) && lacking(partition).next().is_some() {
+                let why = || format!("{in_sync} of {replicas} replicas in sync, min.insync.replicas is {min_isr}");
+                survey.under_min_isr.note(name, lacking(partition), why);
+            } else if lacking(partition).next().is_some() {
+                let why = || format!("{in_sync} of {replicas} replicas in sync");
+                survey.under_replicated.note(name, lacking(partition), why);
+            }
+        }
+    }
+    survey
+}
+
+/// The brokers whose replicas are out of sync. Those that a reassignment adds are not missed yet.
+fn lacking(partition: &PartitionRegistration) -> impl Iterator<Item = i32> {
+    let is_missed = |replica: &&BrokerId| !partition.isr.contains(replica) && !partition.adding.contains(replica);
+    partition.replicas.iter().filter(is_missed).map(|replica| replica.0)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::collections::BTreeMap;
+
+    use super::*;
+    use ottla_base::ids::KafkaUuid;
+    use ottla_metadata::{Broker, MetadataRecord};
+
+    #[test]
+    fn a_partition_has_its_gravest_trouble_and_a_reassignment_is_none() {
+        let broker = |id| MetadataRecord::RegisterBroker(Broker { fenced: id == 3, ..Broker::plain(id) });
+        let mut records = Vec::from([1, 2, 3].map(broker));
+        records.push(MetadataRecord::Topic { id: KafkaUuid(7), name: "orders".into() });
+        let partitions: [(&[i32], &[i32], &[i32]); 4] =
+            [(&[1, 2, 3], &[1, 2], &[]), (&[2, 3], &[2], &[]), (&[3], &[3], &[]), (&[1, 2], &[1], &[2])];
+        for (index, (replicas, isr, adding)) in (0..).zip(partitions) {
+            let [replicas, isr, adding] =
+                [replicas, isr, adding].map(|ids| ids.iter().copied().map(BrokerId).collect());
+            let mut registration = PartitionRegistration { replicas, isr, adding, ..PartitionRegistration::default() };
+            registration.leader = registration.isr.first().copied().filter(|first| first.0 != 3);
+            records.push(MetadataRecord::Partition { topic: KafkaUuid(7), index, registration });
+        }
+        let survey = survey_cluster(&ClusterImage::default().replay(&records), "PLAINTEXT", 2);
+        for (troubled, index) in [(&survey.under_replicated, 0), (&survey.under_min_isr, 1), (&survey.offline, 2)] {
+            assert_eq!((troubled.count, troubled.named[0].partition), (1, index));
+            assert_eq!(troubled.missing, BTreeMap::from([(3, 1)]));
+        }
+        assert_eq!(survey.offline.named[0].why, "broker 3 is fenced");
+        assert!(survey.brokers.values().map(|broker| (broker.led, broker.hosted)).eq([(2, 2), (1, 3), (0, 3)]));
+    }
+}

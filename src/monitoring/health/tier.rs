@@ -1,0 +1,156 @@
+//! The conditions of the tier and of orders.
+//!
+//! Invariant: no line names a topic, since every principal with Describe on the cluster sees it.
+
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::health::finding::{HealthFinding, counted};
+use ottla_api::{Services, survey_tier};
+use ottla_base::ids::WallMillis;
+use ottla_base::phrases::{byte_size, time_span};
+use ottla_config::BrokerSettings;
+use ottla_metadata::tier::{RemoteKind, TierStanding};
+use ottla_metadata::{ClusterImage, awaited_by};
+use ottla_metrics::Condition;
+use ottla_tier_format::{TierFailure, TierWork};
+
+/// A survey walks all hosted partitions, so its finding is kept for this many times as long as it took.
+const KEPT_FACTOR: u32 = 100;
+/// Uploads lag after so many of their intervals, and the restore point is old after so many of its own.
+const UPLOAD_INTERVALS_MAX: i64 = 10;
+const RESTORE_INTERVALS_MAX: i64 = 3;
+/// However short an interval is set, a request takes its time.
+const LATE_MS_MIN: i64 = 5000;
+/// Work that nobody asks for again never succeeds again: its failure is forgotten after this and two intervals.
+const FAILURE_KEPT_MS: i64 = 60_000;
+const ORDER_OPEN_MS_MAX: i64 = 24 * 3_600_000;
+
+/// The last finding about uploads, and until when it counts.
+#[derive(Default)]
+pub struct TierHealth(Mutex<(Option<Instant>, Option<String>)>);
+
+impl TierHealth {
+    pub fn findings(&self, services: &Services, image: &ClusterImage) -> Vec<HealthFinding> {
+        let (config, now_ms) = (services.config.load(), services.env.wall_ms());
+        let mut all = vec![(&Condition::ORDER_OPEN, open_order(image, now_ms))];
+        if let Some(tier) = services.partitions.replication().tier() {
+            let (settings, meters) = (config.broker(), tier.meters());
+            let limit_ms = late_ms(settings.ottla_tier_restore_point_interval_ms, RESTORE_INTERVALS_MAX);
+            let age_ms = meters.restore_point_ms().map(|at_ms| now_ms - at_ms).filter(|age_ms| *age_ms > limit_ms);
+            all.extend([
+                (&Condition::TIER_OTHER_OWNER, image.tier.owner.other.map(|it| other_owner(image, it))),
+                (&Condition::TIER_FAILS, failing(&meters.failures(), settings, now_ms)),
+                (&Condition::TIER_LAGS, self.lagging(services, settings)),
+                (&Condition::RESTORE_POINT_OLD, age_ms.map(|ms| format!("none was written for {}", time_span(ms)))),
+            ]);
+        } else if config.has_role("broker") && needs_tier(image) {
+            let details = "ottla.tier.url is not set on this broker, and topics have records in the tier";
+            all.push((&Condition::TIER_FAILS, Some(details.into())));
+        }
+        all.into_iter()
+            .filter_map(|(condition, details)| Some(HealthFinding { condition, details: details? }))
+            .collect()
+    }
+
+    fn lagging(&self, services: &Services, settings: &BrokerSettings) -> Option<String> {
+        let (mut kept, began) = (self.0.lock(), services.env.now());
+        if kept.0.is_none_or(|until| began >= until) {
+            let limit_ms = late_ms(settings.remote_log_manager_task_interval_ms, UPLOAD_INTERVALS_MAX);
+            let partitions = survey_tier(services, None).into_iter().flat_map(|topic| topic.partitions);
+            let late: Vec<_> = partitions.map(|it| it.sizes).filter(|sizes| sizes.lag_ms > limit_ms).collect();
+            let details = late.iter().map(|sizes| sizes.lag_ms).max().map(|lag_ms| {
+                let bytes = byte_size(late.iter().map(|sizes| sizes.lag_bytes).sum());
+                format!("{bytes} of {}, due for {}", counted(late.len(), "partition"), time_span(lag_ms))
+            });
+            *kept = (Some(began + (services.env.now() - began) * KEPT_FACTOR), details);
+        }
+        kept.1.clone()
+    }
+}
+
+fn late_ms(interval_ms: i64, intervals: i64) -> i64 {
+    interval_ms.saturating_mul(intervals).max(LATE_MS_MIN)
+}
+
+fn other_owner(image: &ClusterImage, generation: i64) -> String {
+    match TierStanding::of(image) {
+        TierStanding::Recovered(_) | TierStanding::Rebuilding(_) => {
+            "the manifest is being read from the bucket; until then, tiered topics accept no records".into()
+        }
+        TierStanding::Adopted(_) => "this cluster was restored, and waits to see if the last owner still runs".into(),
+        _ if image.tier.owner.generation == 0 => format!(
+            "it has generation {generation}; to get its data back, run `ottla restore-cluster` on empty directories; \
+             to continue without that data, set ottla.tier.take.over={generation}"
+        ),
+        _ => format!("it has generation {generation}; if it is gone for good, set ottla.tier.take.over={generation}"),
+    }
+}
+
+/// The failure that has lasted longest.
+fn failing(failures: &[(TierWork, TierFailure)], settings: &BrokerSettings, now_ms: WallMillis) -> Option<String> {
+    let is_recent = |(work, failure): &&(TierWork, TierFailure)| {
+        let interval_ms = match work {
+            TierWork::Fetch | TierWork::Start => 0,
+            TierWork::Copy | TierWork::Delete | TierWork::Rewrite => settings.remote_log_manager_task_interval_ms,
+            TierWork::Keep | TierWork::Audit => settings.ottla_tier_restore_point_interval_ms,
+        };
+        now_ms - failure.last_ms - FAILURE_KEPT_MS <= interval_ms.saturating_mul(2)
+    };
+    let (work, failure) = failures.iter().filter(is_recent).min_by_key(|(_, failure)| failure.since_ms)?;
+    let work = match work {
+        TierWork::Copy => "uploads",
+        TierWork::Fetch | TierWork::Start => "reads",
+        TierWork::Delete => "deletions",
+        TierWork::Keep => "restore points or deletions",
+        TierWork::Rewrite => "rewrites of objects",
+        TierWork::Audit => "the check of the bucket",
+    };
+    Some(format!("{work}, for {}: {}", time_span(now_ms - failure.since_ms), failure.why))
+}
+
+fn needs_tier(image: &ClusterImage) -> bool {
+    image.tier.logs().take_while(|((kind, _), _)| *kind == RemoteKind::Tiered).any(|(_, log)| log.start < log.end)
+}
+
+/// The oldest order, if it is open for too long.
+fn open_order(image: &ClusterImage, now_ms: WallMillis) -> Option<String> {
+    let state = image.orders.open().next().filter(|state| now_ms - state.order.given_ms > ORDER_OPEN_MS_MAX)?;
+    let (brokers, awaits_tier) = awaited_by(state, image);
+    let awaited = brokers.iter().map(|broker| format!("broker {broker}")).chain(awaits_tier.then(|| "the tier".into()));
+    let (id, age) = (state.order.id, time_span(now_ms - state.order.given_ms));
+    Some(format!("order {id} was given {age} ago, and waits for {}", awaited.collect::<Vec<_>>().join(", ")))
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use super::*;
+    use ottla_base::ids::KafkaUuid;
+    use ottla_metadata::{Broker, MetadataRecord, Order, OrderChange, OrderKind};
+
+    #[test]
+    fn an_order_is_reported_after_a_day_until_it_is_complete() {
+        let (topic_name, hashes, ends, brokers) = Default::default();
+        let (kind, topic) = (OrderKind::RotateRoot, KafkaUuid(0));
+        let order = Order { id: 1, kind, given_ms: 0, salt: 0, topic, topic_name, hashes, ends, brokers };
+        let given = MetadataRecord::Order(OrderChange::Given(Arc::new(order)));
+        let image = ClusterImage::default().replay(&[MetadataRecord::RegisterBroker(Broker::plain(3)), given]);
+        assert_eq!(open_order(&image, ORDER_OPEN_MS_MAX), None);
+        let line = open_order(&image, 2 * ORDER_OPEN_MS_MAX);
+        assert_eq!(line.as_deref(), Some("order 1 was given 2 d ago, and waits for broker 3"));
+        let image = image.replay(&[MetadataRecord::Order(OrderChange::Completed { id: 1, at_ms: 1 })]);
+        assert_eq!(open_order(&image, 2 * ORDER_OPEN_MS_MAX), None);
+    }
+
+    #[test]
+    fn a_failure_that_is_not_repeated_is_forgotten() {
+        let failure = |work, since_ms| (work, TierFailure { since_ms, last_ms: 2000, why: "503".into() });
+        let failures = [failure(TierWork::Copy, 2000), failure(TierWork::Fetch, 1000)];
+        let at = |now_ms| failing(&failures, &BrokerSettings::read(&|_| None), now_ms);
+        assert_eq!(at(3000).as_deref(), Some("reads, for 2 s: 503"));
+        assert_eq!(at(92_000).as_deref(), Some("uploads, for 1 min 30 s: 503"));
+        assert_eq!(at(123_000), None);
+    }
+}

@@ -1,0 +1,118 @@
+//! This node's answer to the question how it is, and the task that keeps its history.
+//!
+//! Invariants: an answer waits for no other node. A point of the history costs as much as partitions were in use.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use crate::collect::Collector;
+use crate::history::NodeCounters;
+use ottla_admin::nodes::{DiskFacts, HISTORY_STEP_MS, NodeCondition, NodeFacts, NodeReport, NodeStatusInquiry};
+use ottla_api::table::APIS;
+use ottla_base::system;
+
+const PRODUCE: i16 = 0;
+/// Without the history an answer has a few points, so that the nodes of a cluster have one in common.
+const POINTS_AT_LEAST: usize = 4;
+
+impl Collector {
+    /// Makes this collector answer the questions about the state of its node, for as long as it exists.
+    pub fn answer_inquiries(self: &Arc<Self>) {
+        let collector = Arc::downgrade(self);
+        self.services.node_reporter.get_or_init(|| {
+            Box::new(move |asked| {
+                let collector = collector.upgrade()?;
+                Some(Box::pin(collector.report(asked)))
+            })
+        });
+    }
+
+    /// Adds a point to the history at every tenth second of the clock, as the other nodes do; never returns.
+    pub async fn keep_history(self: Arc<Self>) {
+        let env = &self.services.env;
+        loop {
+            let wait_ms = HISTORY_STEP_MS - env.wall_ms().rem_euclid(HISTORY_STEP_MS);
+            // A sleep may end a moment before the clock gets there.
+            let wait_ms = if wait_ms < HISTORY_STEP_MS / 10 { wait_ms + HISTORY_STEP_MS } else { wait_ms };
+            env.sleep(Duration::from_millis(wait_ms.unsigned_abs())).await;
+            let (services, now) = (self.services.clone(), env.now());
+            let ended = env.blocking(move || {
+                let image = services.metadata.image();
+                services.clients.forget_deleted_topics(|id| image.topics.by_id(id).is_some());
+                services.partitions.end_traffic_period(now)
+            });
+            let traffic = ended.await;
+            self.history.lock().note(env.wall_ms(), self.counters(), traffic);
+        }
+    }
+
+    async fn report(self: Arc<Self>, asked: NodeStatusInquiry) -> NodeReport {
+        let disks = self.disks().await;
+        let history = self.history.lock().newest(if asked.with_history { usize::MAX } else { POINTS_AT_LEAST });
+        let env = self.services.env.clone();
+        // A new image is surveyed here, with a walk over all partitions.
+        let report = env.blocking(move || NodeReport {
+            own: self.facts(disks),
+            history,
+            cluster: self.health.cluster_survey(),
+            quorum: self.health.quorum_facts(),
+            voters: self.health.voters(),
+        });
+        report.await
+    }
+
+    fn facts(&self, disks: Vec<DiskFacts>) -> NodeFacts {
+        let conditions = self.health.findings().into_iter().map(|finding| NodeCondition {
+            name: finding.condition.name.into(),
+            text: finding.condition.text.into(),
+            details: finding.details,
+            solution: finding.condition.solution.into(),
+            is_critical: finding.condition.alert.2 == "critical",
+        });
+        let restart = self.health.last_verdict_on_stop();
+        NodeFacts {
+            version: env!("CARGO_PKG_VERSION").into(),
+            is_controller: self.services.config.load().has_role("controller"),
+            uptime_ms: self.uptime().as_millis() as i64,
+            not_ready: self.not_ready(),
+            conditions: conditions.collect(),
+            seems_safe_to_restart: restart.is_ok(),
+            restart_notes: restart.unwrap_or_else(|objections| objections),
+            connections: self.network.listeners.iter().map(|listener| listener.open.value()).sum(),
+            memory_bytes: system::resident_bytes(),
+            disks,
+        }
+    }
+
+    async fn disks(&self) -> Vec<DiskFacts> {
+        let partitions = &self.services.partitions;
+        let described = partitions.describe_log_dirs(&self.services.env).await;
+        let full = partitions.log_dirs().full();
+        let full: Vec<_> = full.into_iter().filter_map(|path| std::path::absolute(path).ok()).collect();
+        let disks = described.into_iter().map(|directory| DiskFacts {
+            path: directory.path.display().to_string(),
+            is_offline: !directory.online,
+            is_full: full.contains(&directory.path),
+            total_bytes: directory.space.as_ref().map(|space| space.total_bytes),
+            free_bytes: directory.space.as_ref().map(|space| space.usable_bytes),
+            log_bytes: directory.logs.iter().map(|log| log.bytes).sum(),
+            replicas: directory.logs.len(),
+        });
+        disks.collect()
+    }
+
+    fn counters(&self) -> NodeCounters {
+        let stats = &self.services.api_stats;
+        NodeCounters {
+            uptime: self.uptime(),
+            requests: APIS.iter().map(|api| stats.read(api.key).requests).sum(),
+            errors: APIS.iter().flat_map(|api| stats.errors(api.key)).map(|(_, count)| count).sum(),
+            produce_times: stats.read(PRODUCE).answers,
+            sync_times: self.services.partitions.log_dirs().commit_times(),
+        }
+    }
+
+    fn uptime(&self) -> Duration {
+        self.services.env.now().duration_since(self.services.partitions.replication().began)
+    }
+}

@@ -1,0 +1,67 @@
+//! The tier of a running broker: its objects, the cache of its readers, and its meters.
+
+use std::sync::Arc;
+
+use crate::cache::{RunCache, TierRead, TierReading};
+use crate::index_reader::{IndexReader, RunQuery};
+use crate::meters::TierMeters;
+use crate::packs::Packs;
+use ottla_base::env::Env;
+use ottla_image::tier::{RemoteLog, TierIndexes};
+use ottla_tier_store::Bucket;
+
+/// The tier of one broker. Cheap to clone.
+#[derive(Clone)]
+pub struct Tier {
+    packs: Packs,
+    meters: Arc<TierMeters>,
+    cache: Arc<RunCache>,
+    indexes: Arc<IndexReader>,
+}
+
+impl Tier {
+    /// Its readers hold at most `cache_bytes`.
+    pub fn new(env: &Env, packs: Packs, cache_bytes: usize) -> Tier {
+        let meters = Arc::new(TierMeters::default());
+        let cache = Arc::new(RunCache::new(env, packs.clone(), meters.clone(), cache_bytes));
+        Tier { cache, indexes: Arc::new(IndexReader::new(env, packs.clone())), packs, meters }
+    }
+
+    pub fn packs(&self) -> &Packs {
+        &self.packs
+    }
+
+    pub fn bucket(&self) -> &Bucket {
+        self.packs.bucket()
+    }
+
+    pub fn meters(&self) -> &TierMeters {
+        &self.meters
+    }
+
+    /// Reads from memory, and has what is missing there fetched. Never waits.
+    pub fn read(&self, reading: &TierReading<'_>) -> TierRead {
+        self.cache.read(reading)
+    }
+
+    /// The same for an offset in the log's span, whose runs `indexes` lists.
+    pub fn read_indexed(&self, indexes: &TierIndexes, reading: &TierReading<'_>) -> TierRead {
+        let (query, waiting) = (RunQuery::at(reading.id, reading.from), (&reading.wake, reading.bytes_max > 0));
+        match self.indexes.locate_now((indexes, &self.meters), query, waiting) {
+            Ok(runs) => {
+                let log = &RemoteLog { runs, ..reading.log.clone() };
+                self.read(&TierReading { log, wake: reading.wake.clone(), ..*reading })
+            }
+            Err(outcome) => outcome,
+        }
+    }
+
+    pub fn indexes(&self) -> &IndexReader {
+        &self.indexes
+    }
+
+    /// Frees what no reader has used for a while.
+    pub fn free_idle(&self) {
+        self.cache.free_idle();
+    }
+}

@@ -1,0 +1,44 @@
+//! Why something could not be read from the tier, or written to it.
+
+use std::fmt;
+
+use ottla_image::fields::MalformedMetadata;
+use ottla_tier_store::BucketError;
+
+/// Why a request to the tier failed.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub enum TierError {
+    /// The bucket is away or refuses, for this reason. Waiting may help.
+    Unavailable(String),
+    /// The object of this name is not in the bucket.
+    Missing(String),
+    /// The bytes are not those that were written, or there is no key for them.
+    Unreadable(String),
+}
+
+impl TierError {
+    pub(crate) fn of(name: &str, error: BucketError) -> TierError {
+        match error {
+            BucketError::NotFound => TierError::Missing(name.to_owned()),
+            BucketError::Exists => TierError::Unavailable(format!("{name} exists already")),
+            BucketError::Failed(why) => TierError::Unavailable(why),
+        }
+    }
+}
+
+impl fmt::Display for TierError {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            TierError::Unavailable(why) | TierError::Unreadable(why) => f.write_str(why),
+            TierError::Missing(name) => write!(f, "the object {name} is missing in the bucket"),
+        }
+    }
+}
+
+impl std::error::Error for TierError {}
+
+impl From<MalformedMetadata> for TierError {
+    fn from(malformed: MalformedMetadata) -> TierError {
+        TierError::Unreadable(format!("a malformed object: {}", malformed.0))
+    }
+}
