@@ -3,6 +3,7 @@
 //! Invariant: each side has its own client properties, and `OTTLA_PROFILE` names those of neither, so that no login is
 //! sent to the wrong cluster.
 
+use std::collections::BTreeMap;
 use std::fmt::Display;
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
@@ -17,7 +18,9 @@ use super::{print_line, profiles, read_text, refuse};
 use ottla_base::env::Env;
 use ottla_base::phrases::{counted, grouped, printable};
 use ottla_client::KafkaClient;
+use ottla_client::migration::MigrationScope;
 use ottla_config::parse_properties;
+use ottla_security::aws_iam::IamMechanism;
 use ottla_tools::balancing::parse_rate;
 use ottla_tools::migrate::compare::{self, ComparisonPlan, ComparisonProgress, MoveMoment};
 use ottla_tools::migrate::{MovedTopics, WholeNamePattern, check};
@@ -25,7 +28,8 @@ use ottla_tools::migrate::{MovedTopics, WholeNamePattern, check};
 /// Check what will move from another Kafka cluster; prove that two clusters hold the same.
 ///
 /// Both commands only read, and work with Kafka from 2.8 on and with Ottla. A cluster is HOST:PORT,..., the name of a
-/// profile, or the path of a file of client properties with bootstrap.servers.
+/// profile, or the path of a file of client properties with bootstrap.servers. If the source's file has a mirror's
+/// topics.*, groups.* or acls.* keys, they apply here too.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -144,8 +148,15 @@ impl MigrateArgs {
     }
 
     async fn act(&self, env: &Env) -> Result<ExitCode, String> {
-        let topics = MovedTopics { include: self.topics.clone(), exclude: self.exclude.clone() };
-        let source = async |cluster: &str| connect(env, "source", cluster, self.source_config.as_deref()).await;
+        let topics = |scope: &MigrationScope| MovedTopics {
+            include: self.topics.clone(),
+            exclude: self.exclude.clone(),
+            mirrored: scope.topics.clone(),
+        };
+        let source = async |cluster: &str| {
+            let (client, properties) = connect(env, "source", cluster, self.source_config.as_deref()).await?;
+            Ok::<_, String>((client, MigrationScope::of(&properties)?, IamMechanism::of(&properties).is_some()))
+        };
         let target =
             async |cluster: &str| connect(env, "target", cluster, self.target_config.as_deref()).await.map(|it| it.0);
         match &self.action {
@@ -153,9 +164,9 @@ impl MigrateArgs {
                 Err("--target-config: name the cluster with --target".into())
             }
             MigrateAction::Check { source: from, target: to, rate } => {
-                let (source, uses_iam) = source(from).await?;
+                let (source, scope, uses_iam) = source(from).await?;
                 let target = if let Some(to) = to { Some(target(to).await?) } else { None };
-                let mut report = check::run(&source, target.as_ref(), &topics, *rate).await?;
+                let mut report = check::run(&source, target.as_ref(), &topics(&scope), &scope, *rate).await?;
                 if uses_iam {
                     check::note_iam(&mut report);
                 }
@@ -163,10 +174,11 @@ impl MigrateArgs {
             }
             MigrateAction::Compare(args) => {
                 let to = args.target.as_deref().or(args.bootstrap_server.as_deref()).unwrap_or_default();
-                let (source, target) = (source(&args.source).await?.0, target(to).await?);
+                let (source, scope, _) = source(&args.source).await?;
+                let target = target(to).await?;
                 let mut line = ProgressLine::new("compare", env.now());
                 let mut show = move |progress| line.show(env.now(), &figures(progress), Vec::new());
-                let report = compare::run(&source, &target, &args.plan(topics), &mut show).await?;
+                let report = compare::run(&source, &target, &args.plan(topics(&scope), scope), &mut show).await?;
                 drop(show);
                 Ok(self.print(report.is_equal(), report))
             }
@@ -183,7 +195,7 @@ impl MigrateArgs {
 }
 
 impl CompareArgs {
-    fn plan(&self, topics: MovedTopics) -> ComparisonPlan {
+    fn plan(&self, topics: MovedTopics, scope: MigrationScope) -> ComparisonPlan {
         let moment = match (self.while_mirroring, self.after_stop) {
             (true, _) => MoveMoment::WhileMirroring,
             (_, true) => MoveMoment::AfterStop,
@@ -192,21 +204,24 @@ impl CompareArgs {
         let groups = (!self.no_groups).then(|| self.groups.clone());
         let is_of_all = topics.include.is_empty() && self.groups.is_empty() && !self.no_groups;
         let has_acls = is_of_all && !self.no_acls && !self.after_stop;
-        ComparisonPlan { topics, groups, has_acls, moment, named_max: self.max_differences.into() }
+        ComparisonPlan { topics, groups, scope, has_acls, moment, named_max: self.max_differences.into() }
     }
 }
 
-/// A client of the `side` that is called `cluster` on the command line, and whether it logs in with IAM.
-async fn connect(env: &Env, side: &str, cluster: &str, config: Option<&Path>) -> Result<(KafkaClient, bool), String> {
+/// A client of the `side` that is called `cluster` on the command line, and its properties.
+async fn connect(
+    env: &Env,
+    side: &str,
+    cluster: &str,
+    config: Option<&Path>,
+) -> Result<(KafkaClient, BTreeMap<String, String>), String> {
     let is_address = cluster.contains("://") || (cluster.contains(':') && !cluster.contains('/'));
     let connected = match config {
         _ if is_address => connect_with(env, Some(cluster), config, &[]).await,
         Some(_) => Err(format!("{cluster} names client properties, and so does --{side}-config: give HOST:PORT")),
         None => async { connect_with(env, None, None, &properties_of(cluster)?).await }.await,
     };
-    connected
-        .map(|(client, properties)| (client, ottla_security::aws_iam::IamMechanism::of(&properties).is_some()))
-        .map_err(|why| format!("the {side}: {why}"))
+    connected.map_err(|why| format!("the {side}: {why}"))
 }
 
 /// The properties of a profile or a file, which must say where the cluster is.

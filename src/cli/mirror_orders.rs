@@ -22,6 +22,7 @@ use ottla_client::KafkaClient;
 use ottla_tools::mirrors::{self, MirrorStop, MirrorTopicChoice, words};
 
 const GOES_ON: &str = "The stop goes on. The same command waits again, and --resume in place of --stop ends the stop.";
+const NO_TOPICS: &str = "The mirror has no topics, so nothing was copied. Run --start or --failback first";
 const IS_FINAL: &str = "The topics are STOPPED, and a stop cannot be undone. To copy one again, delete it here first";
 
 /// One order to one mirror.
@@ -107,6 +108,9 @@ impl MirrorCommand<'_> {
         let (before, is_of_everything) = (self.find().await?, self.choice.is_everything());
         let is_stopped = before.topics.iter().all(|topic| topic.state == MirrorState::Stopped);
         if is_stopped && (before.started.is_empty() || !is_of_everything) {
+            if before.topics.is_empty() {
+                return Err(NO_TOPICS.into());
+            }
             self.tell_of(&before, MirrorTrouble::LeftBehind);
             if self.tell_of(&before, MirrorTrouble::Late) > 0 {
                 return Err("The topics were stopped before, and records have reached the source since".into());
@@ -153,6 +157,9 @@ impl MirrorCommand<'_> {
         let stopped = BTreeSet::from_iter(mirror.topics.iter().map(|topic| topic.name.clone()));
         if let Some(gone) = stop.topics.difference(&stopped).next() {
             return Err(format!("The topic {gone} was deleted during the stop: {}", words::states(&mirror)));
+        }
+        if stopped.is_empty() {
+            return Err(NO_TOPICS.into());
         }
         mirror.topics.retain(|topic| stop.topics.contains(&topic.name) && topic.is_forced && !force);
         if let Some(topic) = mirror.topics.first() {

@@ -1,6 +1,8 @@
 //! What belongs to the inventory of a cluster that is copied. The mirror, `migrate check` and `migrate compare` share
 //! these rules, so that they judge the same topics, offsets and ACLs.
 
+mod scope;
+
 use std::collections::BTreeSet;
 
 use futures_util::future::join_all;
@@ -10,6 +12,8 @@ use crate::client::KafkaClient;
 use crate::error::ClientError;
 use ottla_base::error::ErrorCode;
 use ottla_security::acl::{Acl, EVERYBODY, Operation, PatternType, Permission, ResourceType, WILDCARD};
+
+pub use scope::{AclChoice, MigrationScope, NameChoice};
 
 /// The pattern that leaves internal topics out by default.
 pub const INTERNAL_PATTERN: &str = "__.*";

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 
 use crate::link::MirrorLink;
-use ottla_base::ids::Offset;
+use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_client::{KafkaClient, PartitionName, Visible};
 use ottla_metadata::ResourceKind;
 use ottla_records::{BatchHeader, batches, layout, old_formats, records};
@@ -40,7 +40,7 @@ pub async fn check_last_batches(
             some.iter().map(|(name, end)| (name.clone(), ((end - 1).max(0), FIRST_BYTES))).collect();
         for (name, found) in first_batches(link, local, last.clone()).await {
             match found {
-                Ok(FoundBatch::Whole(header, batch)) => {
+                Ok(FoundBatch::Whole(header, batch)) if header.base_offset <= last[&name].0 => {
                     wanted.insert(name.clone(), (last[&name].0, i32::try_from(batch.len()).unwrap_or(i32::MAX)));
                     ours.insert(name, (header, batch));
                 }
@@ -57,6 +57,24 @@ pub async fn check_last_batches(
         }
     }
     verdicts
+}
+
+/// The leader epoch of the last batch of each partition that ends at the given offset, and still has that batch.
+pub async fn last_epochs(
+    link: &MirrorLink,
+    local: &KafkaClient,
+    ends: &[(PartitionName, Offset)],
+) -> Result<BTreeMap<PartitionName, LeaderEpoch>, String> {
+    let mut epochs = BTreeMap::new();
+    for some in ends.chunks(PARTITIONS_AT_ONCE) {
+        let last = some.iter().map(|(name, end)| (name.clone(), (end - 1, FIRST_BYTES))).collect();
+        for (name, found) in first_batches(link, local, last).await {
+            if let FoundBatch::Whole(header, _) = found.map_err(|why| format!("cannot read {name}: {why}"))? {
+                epochs.insert(name, header.leader_epoch);
+            }
+        }
+    }
+    Ok(epochs)
 }
 
 /// A leader exceeds the limits for the first partition of a response, so each round finds a batch if there is any.

@@ -13,7 +13,6 @@ mod copying;
 mod identity;
 mod link;
 mod orders;
-mod patterns;
 mod report;
 mod settings;
 mod source;

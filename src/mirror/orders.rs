@@ -4,7 +4,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use crate::link::{MirrorLink, MirrorParts};
-use crate::patterns::NameChoice;
 use crate::settings::MirrorSettings;
 use crate::source::SourceView;
 use crate::syncing::note_older_denials;
@@ -13,6 +12,7 @@ use ottla_admin::standby::{TakenTopic, Takeover, TakeoverInquiry};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, check_topic_name};
 use ottla_client::Destination;
+use ottla_client::migration::NameChoice;
 use ottla_metadata::{MirrorChange, MirrorDefinition, MirrorEdit, MirroredTopic, edit_mirror};
 
 /// Shorter than the timeout of the client that gives the order.

@@ -6,9 +6,9 @@ use std::collections::BTreeMap;
 use std::io;
 use std::time::Duration;
 
-use crate::patterns::{AclChoice, NameChoice};
 use ottla_admin::mirrors::MirrorSource;
 use ottla_base::env::Env;
+use ottla_client::migration::{AclChoice, NameChoice};
 use ottla_client::{Address, BrokerAddress, Connector, KafkaClient, RetryPolicy};
 use ottla_config::{ClientSettings, Config};
 use ottla_security::aws_iam;

@@ -143,6 +143,8 @@ def hosted_source(work: Path, _: Report) -> None:
             source.create(topic, 2)
             source.write(topic, 5)
         source.commit("billing", "orders", Commit(2))
+        assert "hosted-permissions" in run(os.environ["OTTLA_BIN"], "migrate", "check", "--json",
+                                           mirror.lines.removeprefix("bootstrap.servers="))[1]
         mirror.start()
         source.write("orders", 5)
         mirror.stop()
@@ -207,8 +209,30 @@ def what_cannot_be_copied(work: Path, _: Report) -> None:
             mirror.await_obstacle(words)
             mirror.define("--alter", f"topics.exclude={excluded}")
         mirror.await_obstacle("has no authorizer")
+        sides = (mirror.file, mirror.site.client_properties())
+        assert "acl: the target lacks" in migrate("compare", *sides)
         mirror.define("--alter", "topics.exclude=taken,hidden\nacls.exclude=*")
         assert "1 topic STOPPED" in mirror.stop()
+        mirror.file.write_text(mirror.file.read_text() + "groups.exclude=behind\n")
+        source.commit("behind", "open", Commit(0))
+        assert "group behind" in migrate("compare", *sides, code=0)
+
+
+def nothing_was_copied(work: Path, _: Report) -> None:
+    """A stop fails if the mirror has no topics. So does a comparison after the target has lost a whole topic."""
+    with stage(work) as (source, target, mirror):
+        source.create("orders")
+        source.write("orders", 5)
+        mirror.define()
+        for words in (["--stop"], ["--stop", "--force"]):
+            assert "has no topics" in mirror.order(*words, code=1)
+        mirror.order("--start", "--topics", "misspelt", code=1)
+        assert "has no topics" in mirror.order("--stop", code=1)
+        mirror.order("--start", "--topics", "orders")
+        mirror.stop()
+        target.delete("orders")
+        target.create("orders")
+        assert "orders" in migrate("compare", mirror.file, mirror.site.client_properties(), "--after-stop")
 
 
 def retention_overtakes_the_first_copy(work: Path, _: Report) -> None:
@@ -244,10 +268,10 @@ def retention_after_the_stop(work: Path, _: Report) -> None:
         until("retention", lambda: target.ends("quiet", EARLIEST) == [end])
 
 
-def migrate(*words: object) -> str:
-    """What `ottla migrate` says when it finds a blocker or a difference."""
-    code, said = run(os.environ["OTTLA_BIN"], "migrate", *words)
-    assert code == 1, said
+def migrate(*words: object, code: int = 1) -> str:
+    """The output of `ottla migrate`, which by default must find a blocker or a difference."""
+    ended, said = run(os.environ["OTTLA_BIN"], "migrate", *words)
+    assert ended == code, said
     return str(said)
 
 
@@ -284,4 +308,4 @@ def settings_of_other_brokers(work: Path, _: Report) -> None:
 
 CASES = [second_attempt, address_leads_to_the_standby, source_without_topic_ids, source_is_restored, hosted_source,
          acls_after_the_last_stop, what_cannot_be_copied, retention_overtakes_the_first_copy, retention_after_the_stop,
-         replication_factor, settings_of_other_brokers]
+         replication_factor, settings_of_other_brokers, nothing_was_copied]

@@ -3,6 +3,8 @@
 import json
 import os
 import re
+import shutil
+import signal
 import subprocess
 import time
 from pathlib import Path
@@ -11,6 +13,7 @@ from typing import Any
 from log_cases import EAGER
 from mirror import Mirror, site, stage
 from side import EARLIEST, Commit, Side, send
+from source_cases import swap_data
 from traffic import TOPICS, Traffic, Worker, produce
 
 from harness import tiered
@@ -318,6 +321,82 @@ def failback_of_a_tiered_topic(work: Path, _: Report) -> None:
         assert source.ends("clean", EARLIEST) == [0]
 
 
+def logs_differ_before_the_failover(work: Path, _: Report) -> None:
+    """The primary was restored and has other records below the standby's stop offset. All its records are saved."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, _target, mirror):
+        (node,) = source.nodes
+        source.create("orders")
+        source.write("orders", 2, value="common")
+        node.signal(signal.SIGSTOP)
+        shutil.copytree(node.data, work / "backup", ignore=shutil.ignore_patterns("*.sock"))
+        node.signal(signal.SIGCONT)
+        source.write("orders", 3, value="copied")
+        mirror.start()
+        mirror.await_level("orders")
+        mirror.pause("orders")
+        swap_data(node, work / "backup", work / "original")
+        source.write("orders", 4, value="diverged")
+        mirror.stop("--force")
+        back = reverse(mirror, theirs)
+        back.order("--failback", "--save", work / "diverged.jsonl")
+        back.stop()
+        assert [it["value"] for it in saved(work / "diverged.jsonl")] == ["common"] * 2 + ["diverged"] * 4
+        assert source.values("orders") == ["common"] * 2 + ["copied"] * 3
+
+
+def erasures_across_overlapping_epochs(work: Path, _: Report) -> None:
+    """The primary's epochs pass the standby's. An erasure on either side would then remove the wrong records."""
+    theirs = site(work / "source", 2)
+    with stage(work, theirs) as (source, target, mirror):
+        erased_at = {"first": theirs, "second": mirror.site}
+        for topic in erased_at:
+            source.create(topic)
+            send(source.producer(), topic, ["common"], key="alice")
+        mirror.start()
+        mirror.await_level(*erased_at)
+        mirror.stop("--force")
+        back = reverse(mirror, theirs)
+        for topic, cluster in erased_at.items():
+            while source.layout(topic)[0]["leader_epoch"] <= target.layout(topic)[0]["leader_epoch"]:
+                source.hand_over(topic)
+            send(source.producer(), topic, ["diverged"], key="alice")
+            erase(cluster, topic, "alice")
+            send(target.producer(), topic, ["returned"], key="alice")
+            file = work / f"{topic}.jsonl"
+            back.order("--failback", "--topics", topic, "--save", file, "--timeout", "2s", code=1)
+            back.await_notice(f"cannot fail back {topic}: the leader epochs")
+            assert not file.exists() or not saved(file)
+            if cluster is theirs:
+                erase(mirror.site, topic, "alice")
+                send(target.producer(), topic, ["returned"], key="alice")
+            back.stop("--force", "--topics", topic)
+            source.delete(topic)
+            back.order("--start", "--topics", topic)
+            back.stop("--topics", topic)
+            assert source.values(topic) == ["returned"]
+
+
+def acl_of_both_clusters_is_revoked(work: Path, _: Report) -> None:
+    """The mirror has not created it. Its deletion at the standby follows all the same."""
+    theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
+    with stage(work, theirs, ours) as (source, _target, mirror):
+        source.create("orders")
+        for cluster in (theirs, ours):
+            cluster.allow("leaver", "READ", "GROUP")
+        theirs.allow("stayer", "READ", "GROUP")
+        mirror.start()
+        until("the ACLs", lambda: "stayer" in ours.ottla("acls"))
+        source.nodes[0].kill()
+        mirror.stop("--force")
+        ours.ottla("acls", "remove", "--yes", "--principal", "User:leaver", "--operation", "read", "--group", "*")
+        source.nodes[0].start()
+        back = reverse(mirror, theirs)
+        back.order("--failback")
+        back.stop()
+        assert "leaver" not in theirs.ottla("acls") and "stayer" in theirs.ottla("acls")
+
+
 def follow(heading: str, folder: Path) -> str:
     """Runs the commands below a heading of the runbook as they are printed."""
     (section,) = re.findall(rf"^#+ {re.escape(heading)}\n(.*?)(?=^#|\Z)", PAGE.read_text(), re.M | re.S)
@@ -431,5 +510,7 @@ def ten_times_the_data(work: Path, report: Report) -> None:
 
 CASES = [copies_are_compacted, copies_are_tiered, users_and_erasures_follow, failback_guards,
          commit_that_was_not_copied, topics_change_during_the_outage, standby_dies_in_the_failback,
-         primary_has_deleted_more, failback_after_compaction, failback_of_a_tiered_topic, failover_and_failback]
+         primary_has_deleted_more, failback_after_compaction, failback_of_a_tiered_topic,
+         logs_differ_before_the_failover, erasures_across_overlapping_epochs, acl_of_both_clusters_is_revoked,
+         failover_and_failback]
 FULL = [ten_times_the_data]

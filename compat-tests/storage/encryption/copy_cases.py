@@ -72,6 +72,8 @@ def mirrors(work: Path, _: Report) -> None:
         load.create_topic(source.bootstrap, "t", 1)
         send(producer(source.bootstrap), "t", numbered(value := planted(), 3))
         (settings := work / "source.properties").write_text(f"bootstrap.servers={source.bootstrap}\n")
+        ottla("migrate", "check", source.bootstrap, "--target", keyless.bootstrap, "--json", code=1,
+              says="lost-encryption")
         for standby, code, says in ((keyed, 0, ""), (keyless, 1, "needs a root key")):
             mirror = ("cluster-mirrors", "--bootstrap-server", standby.bootstrap, "--mirror", "m")
             ottla(*mirror, "--create", "--mirror-config", settings)

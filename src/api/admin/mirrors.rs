@@ -69,7 +69,7 @@ pub(super) async fn takeover(ctx: &Context, asked: TakeoverInquiry) -> Result<Ta
         if let Some(Failback { cuts, epoch, .. }) = Failback::last(&image, topic).filter(|it| !it.cuts.is_empty()) {
             for (index, stop) in (0..).zip(&mut note.stops) {
                 (stop.offset, stop.epoch) =
-                    (cuts.get(&index).copied().unwrap_or(stop.offset), stop.epoch.max(epoch + 1));
+                    (cuts.get(&index).map_or(stop.offset, |cut| stop.offset.min(*cut)), stop.epoch.max(epoch + 1));
             }
         }
         topics.extend(taken((&topic.name, note)));

@@ -35,6 +35,8 @@ pub enum MirrorEdit {
     Erase(NewOrder, WallMillis),
     /// Stores credentials, and deletes those of the other users and mechanisms.
     Users(Vec<UserCredential>, Vec<(String, i8)>),
+    /// These partitions differ from the source before its stop offset, so a failback saves and truncates all of them.
+    DivergedEntirely(Vec<(String, Vec<PartitionIndex>)>),
 }
 
 /// A [`MirrorEdit`] of the named mirror.
@@ -79,6 +81,16 @@ impl ControllerRequest for EditMirror {
                     // Consumers check their positions when they see a new epoch.
                     let done = partitions.iter().filter(|index| failback.cuts.remove(index).is_some());
                     records.extend(done.map(|index| next_epoch(topic, *index)));
+                    records.push(Failback::record(name, Some(&failback)));
+                }
+            }
+            MirrorEdit::DivergedEntirely(topics) => {
+                for (name, partitions) in &topics {
+                    let due = running(name).filter(|(_, it)| it.phase == FailbackPhase::Erasing);
+                    let Some((_, mut failback)) = due else { continue };
+                    for index in partitions {
+                        failback.cuts.entry(*index).and_modify(|cut| *cut = 0);
+                    }
                     records.push(Failback::record(name, Some(&failback)));
                 }
             }

@@ -26,6 +26,8 @@ pub const USER: &str = "User ";
 /// latter alone says that these were looked for.
 pub const HANDED_OVER: &str = "HandedOver ";
 const OLDER: &str = "Older ";
+/// Of the ACLs that both clusters have although the mirror has not created them.
+const SHARED: &str = "Shared ";
 /// Of what the source had copied from this cluster, and this cluster had deleted before its failback.
 pub const REVOKED: &str = "Revoked ";
 /// Of the erasures that this cluster had and the source had not, at a failback.
@@ -39,7 +41,8 @@ pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), Strin
     if before.iter().any(|note| note.starts_with(HANDED_OVER)) && is_second_attempt(link) {
         return take_back(link, local, Vec::new()).await;
     }
-    let (own, kept): (Vec<String>, Vec<String>) = before.into_iter().partition(|note| is_of_a_copy(note));
+    let unmarked = |note: String| note.strip_prefix(SHARED).unwrap_or(&note).to_owned();
+    let (own, kept): (Vec<String>, Vec<String>) = before.into_iter().map(unmarked).partition(|note| is_of_a_copy(note));
     if own.is_empty() || !has_stopped_all(link) {
         return Ok(());
     }
@@ -68,7 +71,7 @@ pub async fn take_back(link: &MirrorLink, local: &KafkaClient, copies: Vec<Strin
         true => !in_scope.contains(*note),
         false => note.starts_with(USER) && !users.contains(*note),
     };
-    let plain = |note: &String| note.strip_prefix(HANDED_OVER).unwrap_or(note).to_owned();
+    let plain = |note: &String| note.strip_prefix(HANDED_OVER).or(note.strip_prefix(SHARED)).unwrap_or(note).to_owned();
     let (handed, copies) = (Vec::from_iter(handed.iter().map(plain)), Vec::from_iter(copies.iter().map(plain)));
     let revoked = copies.iter().map(String::as_str).filter(is_gone).map(|note| format!("{REVOKED}{note}"));
     let (all, kept) = (handed.iter().chain(&copies).map(String::as_str), kept.into_iter().chain(revoked));
@@ -185,8 +188,10 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     for filters in gone.chunks(ACLS_AT_ONCE) {
         local.delete_acls_of(filters).await?;
     }
-    let own = wanted.iter().filter(|acl| !has.contains(acl) || made.contains(&acl.to_string()));
-    note(link, ACL, own.map(Acl::to_string)).await
+    let (own, shared): (Vec<&Acl>, Vec<&Acl>) =
+        wanted.iter().partition(|acl| !has.contains(acl) || made.contains(&acl.to_string()));
+    note(link, ACL, own.into_iter().map(Acl::to_string)).await?;
+    note(link, SHARED, shared.into_iter().map(|acl| format!("{SHARED}{acl}"))).await
 }
 
 /// `None` if the source does not serve DescribeAcls.

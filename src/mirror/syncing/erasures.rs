@@ -5,13 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{UNSHARED, made, note};
+use super::divergence::DivergedEpochs;
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_admin::orders::{OrderAction, OrderFacts, OrderPage, OrderPageInquiry, from_hex};
 use ottla_base::ids::KafkaUuid;
-use ottla_client::{ClientError, Destination, KafkaClient};
+use ottla_client::{ClientError, Destination, KafkaClient, PartitionName};
 use ottla_metadata::{MirrorEdit, MirroredTopic, NewOrder, ResourceKind, edit_mirror};
 
 /// How the note begins with the last order of the source that was looked at. The choice of topics follows.
@@ -54,10 +55,21 @@ pub async fn exchange(
     local: &KafkaClient,
     topics: Vec<String>,
     copies: &[String],
+    epochs: &BTreeMap<PartitionName, DivergedEpochs>,
 ) -> Result<(), String> {
+    let own = BTreeSet::from_iter(salts(local, &topics).await?.into_iter().map(|(_, salt)| salt));
+    let (mut shared, mut conflict) = (BTreeSet::new(), None);
+    let look = |order: &OrderFacts| {
+        let salt = from_hex(&order.salt);
+        shared.extend(salt);
+        if conflict.is_none() && salt.is_some_and(|salt| !own.contains(&salt)) && misses_diverged(order, epochs) {
+            conflict = Some(overlap(order, "at the source would miss records that only this cluster has"));
+        }
+    };
+    for_each_order(&link.source, &topics, look).await?;
+    conflict.map_or(Ok(()), Err)?;
     repeat(link, local, (0, topics.clone()), false).await?;
     let after = copies.iter().filter_map(|note| parse_last(note)).map(|(id, _)| id).min().unwrap_or(0);
-    let shared = BTreeSet::from_iter(salts(&link.source, &topics).await?.into_iter().map(|(_, salt)| salt));
     let (mut asked, mut unshared) = (with_hashes(after, topics), made(link, UNSHARED));
     let latest = link.parts.metadata.image().orders.latest();
     loop {
@@ -66,6 +78,9 @@ pub async fn exchange(
             let Some(new) = local_order(link, order, |note| note.id)?.filter(|it| !shared.contains(&it.salt)) else {
                 continue;
             };
+            if reaches_new_records(order, epochs) {
+                return Err(overlap(order, "in this cluster would also erase later records of the source"));
+            }
             link.parts.metadata.give_order(new).await.map_err(|why| format!("order {}: {why}", order.id))?;
             unshared.insert(format!("{UNSHARED}{}", order.topic));
         }
@@ -73,6 +88,28 @@ pub async fn exchange(
         asked.after = next;
     }
     note(link, UNSHARED, unshared.into_iter()).await
+}
+
+/// True for an order that the source gave after the failover, if a diverged record here lies beyond its reach.
+fn misses_diverged(order: &OrderFacts, epochs: &BTreeMap<PartitionName, DivergedEpochs>) -> bool {
+    order.ends.iter().any(|end| {
+        let of = epochs.get(&PartitionName::new(&order.topic, end.partition));
+        of.is_some_and(|of| end.epoch >= of.source_first && of.local_last >= Some((end.epoch, end.end)))
+    })
+}
+
+/// True for an order of this cluster whose epoch has passed that of the records which the source wrote itself.
+fn reaches_new_records(order: &OrderFacts, epochs: &BTreeMap<PartitionName, DivergedEpochs>) -> bool {
+    let of = |partition| epochs.get(&PartitionName::new(&order.topic, partition));
+    order.ends.iter().any(|end| of(end.partition).is_some_and(|of| end.epoch >= of.source_first))
+}
+
+fn overlap(OrderFacts { id, topic, .. }: &OrderFacts, effect: &str) -> String {
+    format!(
+        "cannot fail back {topic}: the leader epochs of the two clusters overlap, so erasure job {id} {effect}. Run \
+         that erasure on both clusters, end the failback with --stop --force --topics {topic}, save what you need with \
+         `ottla consume`, delete the topic here, and copy it again with --start"
+    )
 }
 
 /// Repeats the source's erasures after the order `last`, in these topics or all, and notes how far if `is_noted`.
@@ -147,11 +184,22 @@ fn local_order(
 
 /// The topic ID and the salt of each order.
 async fn salts(client: &KafkaClient, topics: &[String]) -> Result<BTreeSet<(u128, u128)>, ClientError> {
-    let (mut asked, mut salts) = (with_hashes(0, topics.to_vec()), BTreeSet::new());
+    let mut salts = BTreeSet::new();
+    let add = |it: &OrderFacts| salts.extend(KafkaUuid::parse(&it.topic_id).map(|id| id.0).zip(from_hex(&it.salt)));
+    for_each_order(client, topics, add).await?;
+    Ok(salts)
+}
+
+async fn for_each_order(
+    client: &KafkaClient,
+    topics: &[String],
+    mut visit: impl FnMut(&OrderFacts),
+) -> Result<(), ClientError> {
+    let mut asked = with_hashes(0, topics.to_vec());
     loop {
         let OrderPage { orders, next, .. } = page(client, &asked).await?;
-        salts.extend(orders.iter().filter_map(|it| Some((KafkaUuid::parse(&it.topic_id)?.0, from_hex(&it.salt)?))));
-        let Some(next) = next.filter(|next| *next > asked.after) else { return Ok(salts) };
+        orders.iter().for_each(&mut visit);
+        let Some(next) = next.filter(|next| *next > asked.after) else { return Ok(()) };
         asked.after = next;
     }
 }

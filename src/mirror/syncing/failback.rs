@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 
 use super::notices::{Area, Notices};
-use super::{access, erasures, topic_settings};
+use super::{access, divergence, erasures, topic_settings};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_admin::mirrors::FailbackPhase::{self, Erasing, Resetting, Saving, Truncating};
@@ -38,20 +38,26 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
         edited.await.map_err(|why| why.to_string())
     };
     let asked = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
-    let copies = async || link.source.ask(Destination::Any, &asked).await.map(|takeover| takeover.copies);
-    let steps = async {
-        if within(Erasing).next().is_some() {
-            erasures::exchange(link, local, names(Erasing), &copies().await?).await?;
-            next(Erasing, Saving).await?;
-        }
+    let takeover = async || link.source.ask(Destination::Any, &asked).await;
+    let cuts = |phase| {
         let mut cuts = BTreeMap::new();
-        for (topic, failback) in within(Resetting) {
+        for (topic, failback) in within(phase) {
             cuts.extend(failback.cuts.iter().map(|(index, cut)| (PartitionName::new(&topic.name, *index), *cut)));
         }
+        cuts
+    };
+    let steps = async {
+        if within(Erasing).next().is_some() {
+            let takeover = takeover().await?;
+            let epochs = divergence::check(link, local, cuts(Erasing), &takeover).await?;
+            erasures::exchange(link, local, names(Erasing), &takeover.copies, &epochs).await?;
+            next(Erasing, Saving).await?;
+        }
+        let cuts = cuts(Resetting);
         if !cuts.is_empty() {
             // The leaders judge by the source's retention whether they lack records.
             topic_settings::copy(link, local, view).await.map_err(|notice| notice.text)?;
-            access::take_back(link, local, copies().await?).await?;
+            access::take_back(link, local, takeover().await?.copies).await?;
             rewind_groups(link, local, &cuts, &mut notices).await?;
             if !notices.is_blocking() {
                 next(Resetting, Truncating).await?;
@@ -90,8 +96,11 @@ async fn rewind_groups(
             let limit =
                 |name| Some((*cuts.get(name)?).min(theirs.get(name).map_or(Offset::MAX, |it| it.offset.max(0))));
             let own = own?;
-            let ahead =
-                own.iter().filter_map(|(name, it)| Some((name.clone(), limit(name).filter(|to| *to < it.offset)?)));
+            // Setting the start offset also makes a share group forget its acknowledgements of diverged records.
+            let is_due = |to: Offset, at: Offset| to < at || (group.family == GroupFamily::Share && at >= 0);
+            let ahead = own.iter().filter_map(|(name, it)| {
+                Some((name.clone(), limit(name).filter(|to| is_due(*to, it.offset))?.min(it.offset)))
+            });
             let offsets: BTreeMap<PartitionName, Offset> = ahead.collect();
             let commit = |(name, offset): (&PartitionName, &Offset)| {
                 (name.clone(), StoredCommit { offset: *offset, ..StoredCommit::default() })

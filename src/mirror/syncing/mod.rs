@@ -4,6 +4,7 @@
 //! Invariant: every step may be repeated, cut short, or taken by two brokers at once.
 
 mod access;
+mod divergence;
 mod ends;
 mod erasures;
 mod expiry;

@@ -8,11 +8,11 @@ use tokio::time::Instant;
 use super::notices::{Area, Notices};
 use super::topic_settings::wanted;
 use crate::link::MirrorLink;
-use crate::patterns::NameChoice;
 use crate::source::{SourceView, ViewedTopic};
 use ottla_admin::mirrors::{MirrorNotice, MirrorState};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics;
+use ottla_client::migration::NameChoice;
 use ottla_client::migration::{denied_topics, stored_topics};
 use ottla_metadata::{
     ClusterImage, MirrorChange, MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, SourceTopic, WHOLE_TOPIC,

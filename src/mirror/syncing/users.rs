@@ -10,11 +10,11 @@ use tokio::time::Instant;
 use super::access::{HANDED_OVER, REVOKED, USER, has_stopped_all, made, note, user_note};
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
-use crate::patterns::NameChoice;
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_admin::standby::{CredentialsInquiry, UserCredential};
 use ottla_base::error::ErrorCode;
 use ottla_client::Destination;
+use ottla_client::migration::NameChoice;
 use ottla_metadata::{MirrorEdit, credentials_of, edit_mirror};
 
 /// The credentials that one change of the metadata stores or deletes.

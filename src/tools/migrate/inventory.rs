@@ -9,7 +9,7 @@ use futures_util::future::join_all;
 use regex::Regex;
 
 use ottla_base::ids::{BrokerId, Offset};
-use ottla_client::migration::{INTERNAL_PATTERN, denied_topics, is_connect_state};
+use ottla_client::migration::{INTERNAL_PATTERN, NameChoice, denied_topics, is_connect_state};
 use ottla_client::{
     ClientError, ClusterDescription, ConfigDescription, ConfigResource, EARLIEST, KafkaClient, LATEST, PartitionName,
     Refusal, TopicDescription, Visible,
@@ -30,6 +30,8 @@ pub struct MovedTopics {
     /// Empty: all.
     pub include: Vec<WholeNamePattern>,
     pub exclude: Vec<WholeNamePattern>,
+    /// What the mirror's settings select.
+    pub mirrored: NameChoice,
 }
 
 /// What a cluster has of the chosen topics.
@@ -72,7 +74,9 @@ impl fmt::Display for WholeNamePattern {
 impl MovedTopics {
     pub(super) fn has(&self, topic: &str) -> bool {
         let applies = |pattern: &&WholeNamePattern| pattern.text != INTERNAL_PATTERN || !is_connect_state(topic);
-        is_included(&self.include, topic) && !self.exclude.iter().filter(applies).any(|pattern| pattern.matches(topic))
+        is_included(&self.include, topic)
+            && self.mirrored.has(topic)
+            && !self.exclude.iter().filter(applies).any(|pattern| pattern.matches(topic))
     }
 }
 
@@ -179,7 +183,8 @@ mod tests {
     #[test]
     fn a_pattern_matches_whole_names_and_exclusion_wins() {
         let patterns = |texts: &[&str]| texts.iter().map(|text| text.parse().unwrap()).collect();
-        let choice = MovedTopics { include: patterns(&["a|b", "_.*"]), exclude: patterns(&["__.*"]) };
+        let choice =
+            MovedTopics { include: patterns(&["a|b", "_.*"]), exclude: patterns(&["__.*"]), ..Default::default() };
         assert_eq!(["a", "ab", "_schemas", "__x"].map(|name| choice.has(name)), [true, false, true, false]);
         assert!(MovedTopics::default().has("a"));
         assert!("a)(b".parse::<WholeNamePattern>().is_err());

@@ -6,6 +6,7 @@ use super::report::MoveReport;
 use super::retention::ExpiringLogs;
 use super::rules::{MISSING_USERS, OLD_CLIENTS, OLD_SOURCE, OLD_VERSIONS, SHARE_GROUPS, TOKENS, USERS};
 use ottla_base::error::ErrorCode;
+use ottla_client::migration::NameChoice;
 use ottla_client::{Destination, GroupFamily, KafkaClient};
 
 const FETCH: i16 = 1;
@@ -16,7 +17,12 @@ const FETCH_VERSION_MIN: i16 = 4;
 const GROUPS_AT_ONCE: usize = 256;
 
 /// Adds what the groups and the served versions tell.
-pub(super) async fn find_groups(client: &KafkaClient, expiring: &ExpiringLogs, report: &mut MoveReport) {
+pub(super) async fn find_groups(
+    client: &KafkaClient,
+    chosen: &NameChoice,
+    expiring: &ExpiringLogs,
+    report: &mut MoveReport,
+) {
     let versions = report.told("the served versions", client.versions(Destination::Any).await);
     if versions.as_ref().is_some_and(|versions| !versions.contains_key(&DESCRIBE_PRODUCERS)) {
         report.find(OLD_SOURCE, "it does not serve DescribeProducers");
@@ -27,7 +33,7 @@ pub(super) async fn find_groups(client: &KafkaClient, expiring: &ExpiringLogs, r
         report.find(OLD_VERSIONS, format!("such as Fetch {oldest}"));
     }
     let groups = match client.list_groups().await {
-        Ok(groups) => groups,
+        Ok(groups) => Vec::from_iter(groups.into_iter().filter(|group| chosen.has(&group.id))),
         Err(error) => {
             report.lacks("the list of groups", error.code());
             return;

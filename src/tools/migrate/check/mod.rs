@@ -16,7 +16,7 @@ use std::time::Duration;
 
 use super::inventory::{MovedTopics, SAME_CLUSTER, TopicInventory};
 use ottla_base::error::ErrorCode;
-use ottla_client::migration::{is_cluster_fence, may_be_fence};
+use ottla_client::migration::{MigrationScope, is_cluster_fence, may_be_fence};
 use ottla_client::{ConfigDescription, ConfigResource, ConfigSource, KafkaClient, RetryPolicy};
 use ottla_offline::RetentionSettings;
 use ottla_security::acl::AclFilter;
@@ -38,6 +38,7 @@ pub async fn run(
     source: &KafkaClient,
     target: Option<&KafkaClient>,
     topics: &MovedTopics,
+    scope: &MigrationScope,
     rate: Option<u64>,
 ) -> Result<MoveReport, String> {
     let (source, target) = (&source.with_retries(RETRIES), target.map(|target| target.with_retries(RETRIES)));
@@ -48,7 +49,7 @@ pub async fn run(
     inventory.check_choice(topics)?;
     let (cluster_id, brokers) = (inventory.cluster.id.clone(), inventory.cluster.brokers.len());
     let mut report = MoveReport { cluster_id, brokers, topics: inventory.topics.len(), ..MoveReport::default() };
-    let has_authorizer = count_rights(source, &mut report).await;
+    let has_authorizer = count_rights(source, scope, &mut report).await;
     judge_service(&inventory, &mut report);
 
     let mut target_settings = Vec::new();
@@ -73,7 +74,7 @@ pub async fn run(
 
     let readable = logs::probe(source, &inventory, &mut report).await;
     let expiring = ExpiringLogs::find(source, (&inventory, &readable), &retentions, &mut report).await;
-    clients::find_groups(source, &expiring, &mut report).await;
+    clients::find_groups(source, &scope.groups, &expiring, &mut report).await;
     expiring.finish(&mut report);
     logs::estimate(source, &inventory, &readable, rate, &mut report).await;
     let timeout_max_ms = settings::value_of(&of_broker, "transaction.max.timeout.ms").and_then(|it| it.parse().ok());
@@ -100,7 +101,7 @@ pub fn note_iam(report: &mut MoveReport) {
 }
 
 /// Counts ACLs and quotas. False if the source is known to have no authorizer.
-async fn count_rights(source: &KafkaClient, report: &mut MoveReport) -> bool {
+async fn count_rights(source: &KafkaClient, scope: &MigrationScope, report: &mut MoveReport) -> bool {
     match source.describe_quotas().await {
         Err(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
             report.find(DENIED, "DescribeConfigs on the cluster, for quotas and the settings of groups");
@@ -108,7 +109,8 @@ async fn count_rights(source: &KafkaClient, report: &mut MoveReport) -> bool {
         quotas => report.quotas = report.told("quotas", quotas).map(|quotas| quotas.len()),
     }
     match source.describe_acls(&AclFilter::ALL).await {
-        Ok(acls) => {
+        Ok(mut acls) => {
+            acls.retain(|acl| scope.acls.has(acl));
             acls.iter()
                 .filter(|acl| may_be_fence(acl))
                 .for_each(|acl| report.find_at(FENCES, "topics", &acl.pattern.name));

@@ -3,29 +3,25 @@
 use std::collections::BTreeSet;
 
 use super::plan::ComparisonPlan;
+use super::report::ComparedSide::{Source, Target};
 use super::report::{ComparisonReport, Discrepancy, DiscrepancyKind};
 use ottla_base::error::ErrorCode;
-use ottla_client::KafkaClient;
 use ottla_client::migration::may_be_fence;
-use ottla_security::acl::AclFilter;
+use ottla_client::{ClientError, KafkaClient};
+use ottla_security::acl::{Acl, AclFilter};
 
 pub(super) async fn compare_acls([source, target]: [&KafkaClient; 2], plan: &ComparisonPlan) -> ComparisonReport {
-    let wanted = match source.describe_acls(&AclFilter::ALL).await {
-        Err(why) if [ErrorCode::SecurityDisabled, ErrorCode::UnsupportedVersion].contains(&why.code()) => {
-            Ok(Vec::new())
-        }
-        described => described,
-    };
     let mut report = ComparisonReport::default();
-    let (wanted, has) = match (wanted, target.describe_acls(&AclFilter::ALL).await) {
-        (Ok(wanted), Ok(has)) => (wanted, BTreeSet::from_iter(has)),
-        (Ok(wanted), Err(_)) if wanted.is_empty() => return report,
-        (Err(why), _) | (_, Err(why)) => {
-            report.leave_out("ACLs", String::from(why));
-            return report;
-        }
+    let mut unread = |side, why: ClientError| {
+        report.could_not_read("ACLs", side, format_args!("{}; --no-acls skips them", String::from(why)));
     };
-    for acl in wanted.iter().filter(|acl| !has.contains(acl) && !may_be_fence(acl)) {
+    let mut wanted = acls_of(source).await.map_err(|why| unread(Source, why)).unwrap_or_default();
+    wanted.retain(|acl| plan.scope.acls.has(acl) && !may_be_fence(acl));
+    if wanted.is_empty() {
+        return report;
+    }
+    let Ok(has) = acls_of(target).await.map_err(|why| unread(Target, why)) else { return report };
+    for acl in wanted.difference(&has) {
         report.differs(plan.named_max, || Discrepancy {
             kind: DiscrepancyKind::Acl,
             group: None,
@@ -36,4 +32,14 @@ pub(super) async fn compare_acls([source, target]: [&KafkaClient; 2], plan: &Com
         });
     }
     report
+}
+
+/// A cluster without an authorizer has none.
+async fn acls_of(client: &KafkaClient) -> Result<BTreeSet<Acl>, ClientError> {
+    match client.describe_acls(&AclFilter::ALL).await {
+        Err(why) if [ErrorCode::SecurityDisabled, ErrorCode::UnsupportedVersion].contains(&why.code()) => {
+            Ok(BTreeSet::new())
+        }
+        described => described.map(BTreeSet::from_iter),
+    }
 }

@@ -35,8 +35,11 @@ pub(super) async fn compare_groups(
     for pattern in patterns.iter().filter(|pattern| !listed[0].keys().any(|id| pattern.matches(id))) {
         report.could_not_read(format_args!("--groups {pattern}"), Source, "the login sees no such group");
     }
-    let ids: BTreeSet<&String> =
-        listed.iter().flat_map(BTreeMap::keys).filter(|id| is_included(patterns, id)).collect();
+    let chosen = listed.iter().flat_map(BTreeMap::keys).filter(|id| is_included(patterns, id));
+    let (ids, excluded): (BTreeSet<&String>, BTreeSet<&String>) = chosen.partition(|id| plan.scope.groups.has(id));
+    for id in excluded {
+        report.leave_out(format_args!("group {id}"), "excluded by groups.include or groups.exclude");
+    }
     for ids in Vec::from_iter(ids).chunks(GROUPS_AT_ONCE) {
         // The target comes first, so that a running mirror is never ahead.
         let of_target = commits(clients[1], &listed[1], ids).await;

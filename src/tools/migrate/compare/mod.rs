@@ -48,7 +48,7 @@ pub async fn run(
     } else {
         report.leave_out("the offsets of groups", "--no-groups leaves them out");
     }
-    if plan.has_acls {
+    if plan.has_acls && !plan.scope.acls.is_empty() {
         report.add(Box::pin(acls::compare_acls(clients, plan)).await);
     }
     report.add(reading::walk_all(clients, walks, progress).await);
@@ -67,7 +67,9 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
     if source.topics.is_empty() && source.hidden.is_empty() {
         report.could_not_read("topics", Source, "there is none to compare, or the login may describe none");
     }
-    source.excluded.iter().for_each(|topic| report.leave_out(topic, "--exclude leaves the topic out"));
+    source.excluded.iter().for_each(|topic| {
+        report.leave_out(topic, "--exclude, or topics.* in the source's settings, leaves the topic out")
+    });
     if let Err(error) = &source.sizes {
         let why = format!("whether there are any is not known: {}", String::from(error.clone()));
         report.leave_out("topics and groups that the source hides from the login", why);

@@ -1,6 +1,7 @@
 //! What is to be compared, and which differences the moment of the move explains.
 
 use crate::migrate::inventory::{MovedTopics, WholeNamePattern};
+use ottla_client::migration::MigrationScope;
 
 /// What is to be compared.
 #[derive(Clone, Debug)]
@@ -8,6 +9,8 @@ pub struct ComparisonPlan {
     pub topics: MovedTopics,
     /// Empty: all groups. `None`: no group.
     pub groups: Option<Vec<WholeNamePattern>>,
+    /// The mirror's settings limit the groups and ACLs further.
+    pub scope: MigrationScope,
     pub has_acls: bool,
     pub moment: MoveMoment,
     /// The differences that are named for each partition and each group.

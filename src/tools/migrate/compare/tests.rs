@@ -16,7 +16,14 @@ use ottla_client::{PartitionName, StoredCommit};
 use ottla_records::{BatchBuilder, BatchHeader, Codec, EndMarker, Header, Timestamps, stamp};
 
 fn plan(moment: MoveMoment) -> ComparisonPlan {
-    ComparisonPlan { topics: MovedTopics::default(), groups: None, has_acls: false, moment, named_max: 3 }
+    ComparisonPlan {
+        topics: MovedTopics::default(),
+        groups: None,
+        scope: Default::default(),
+        has_acls: false,
+        moment,
+        named_max: 3,
+    }
 }
 
 fn log(text: &str) -> Vec<Bytes> {

@@ -1,13 +1,23 @@
-//! Which names and which ACLs a mirror copies. Pure.
+//! The topics, groups and ACLs that the settings of a mirror select. Pure.
+
+use std::collections::BTreeMap;
 
 use regex::{RegexSet, RegexSetBuilder};
 
+use super::{INTERNAL_PATTERN, is_connect_state};
 use ottla_admin::mirrors::TopicPatterns;
-use ottla_client::migration::{INTERNAL_PATTERN, is_connect_state};
 use ottla_security::acl::Acl;
 
+/// What the `include` and `exclude` keys of a mirror's settings select. The default selects everything.
+#[derive(Clone, Default, Debug)]
+pub struct MigrationScope {
+    pub topics: NameChoice,
+    pub groups: NameChoice,
+    pub acls: AclChoice,
+}
+
 /// Names that match one expression of a list as a whole, and none of another.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct NameChoice {
     include: RegexSet,
     exclude: RegexSet,
@@ -16,10 +26,24 @@ pub struct NameChoice {
 }
 
 /// ACLs by rules of the form `type;name;operation;permission;principal`. A field is an expression, or `*` for any.
-#[derive(Clone, Debug)]
+#[derive(Clone, Default, Debug)]
 pub struct AclChoice {
     rules: NameChoice,
     is_empty: bool,
+}
+
+impl MigrationScope {
+    pub fn of(settings: &BTreeMap<String, String>) -> Result<MigrationScope, String> {
+        let list = |key: &str| {
+            let items = settings.get(key).into_iter().flat_map(|text| text.split(',')).map(str::trim);
+            Vec::from_iter(items.filter(|item| !item.is_empty()).map(str::to_owned))
+        };
+        Ok(MigrationScope {
+            topics: NameChoice::new("topics", &list("topics.include"), &list("topics.exclude"))?,
+            groups: NameChoice::new("groups", &list("groups.include"), &list("groups.exclude"))?,
+            acls: AclChoice::new(&list("acls.include"), &list("acls.exclude"))?,
+        })
+    }
 }
 
 impl NameChoice {
