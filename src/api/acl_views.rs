@@ -67,7 +67,7 @@ pub fn filter(
 ) -> Result<AclFilter, ApiError> {
     fn one<T>(code: i8, from: fn(i8) -> Option<T>) -> Result<Option<T>, ApiError> {
         match from(code) {
-            None if code != ANY => Err(invalid("The filter has an unknown word.".into())),
+            None if code != ANY => Err(invalid("The ACL filter contains an unknown value.".into())),
             found => Ok(found),
         }
     }

@@ -55,7 +55,7 @@ pub async fn log_in(services: &Arc<Services>, connection: &Arc<Connection>, fram
         SaslState::Greeting { knows_versions } => match header::api_key(&frame) {
             Some(table::API_VERSIONS) if !knows_versions => client.tell_versions(frame).await,
             Some(SASL_HANDSHAKE) => client.shake_hands(frame, None),
-            _ => client.refuse("the client sends something else than a login: it may be set to PLAINTEXT"),
+            _ => client.refuse("expected a SASL handshake; the client may be configured for PLAINTEXT"),
         },
         SaslState::Session(login) => client.shake_hands(frame, Some(login)),
         SaslState::Exchange(login) => client.exchange(frame, login),
@@ -126,7 +126,7 @@ impl LoggingIn<'_> {
     fn context(&self, admitted: Result<Admitted, String>, frame: &Bytes) -> Result<(Context, Bytes), DispatchOutcome> {
         match admitted {
             Err(why) => Err(self.refuse(&why)),
-            Ok(Admitted::Question { .. }) => Err(self.refuse("a question comes in the middle of a login")),
+            Ok(Admitted::Question { .. }) => Err(self.refuse("unexpected admin request during SASL handshake")),
             Ok(Admitted::UnknownApiVersions { correlation_id }) => {
                 self.session.put(SaslState::Greeting { knows_versions: false });
                 Err(api_versions::answer_unknown_version(correlation_id))
@@ -166,7 +166,7 @@ impl LoggingIn<'_> {
         let chosen = offered.iter().find(|offered| offered.mechanism.name() == request.mechanism.as_str());
         let Some(chosen) = chosen else {
             let answer = answer.with_error_code(ErrorCode::UnsupportedSaslMechanism.code());
-            let why = format!("the mechanism {:?} is not offered", request.mechanism.as_str());
+            let why = format!("SASL mechanism {:?} is not enabled", request.mechanism.as_str());
             return self.answer_and_close(&why, encode(to, answer));
         };
         let input = SaslInput {
@@ -189,7 +189,7 @@ impl LoggingIn<'_> {
     fn exchange(&self, frame: Bytes, mut login: Box<LoginExchange>) -> DispatchOutcome {
         let (mechanism, renews) = (login.offered.mechanism, login.renews.take());
         if renews.as_ref().is_some_and(|earlier| earlier.mechanism != mechanism) {
-            return self.refuse("the client logs in again by another mechanism");
+            return self.refuse("the client changed its SASL mechanism during re-authentication");
         }
         let (to, token) = match login.in_requests {
             false => (None, frame),
@@ -220,7 +220,7 @@ impl LoggingIn<'_> {
                     None if is_token => {
                         return self.fail(
                             to,
-                            "the delegation token was removed meanwhile",
+                            "the delegation token no longer exists",
                             general(mechanism, renews.is_some()),
                         );
                     }
@@ -228,7 +228,7 @@ impl LoggingIn<'_> {
                 };
                 if renews.is_some_and(|earlier| earlier.principal.to_string() != principal.to_string()) {
                     let told = "Cannot change principals during re-authentication";
-                    return self.fail(to, "the client logs in again as another user", told.into());
+                    return self.fail(to, "the client re-authenticated as a different user", told.into());
                 }
                 let left = expires_ms.map(|end| Duration::from_millis(u64::try_from(end - now_ms).unwrap_or(0)));
                 let session_max = login.offered.session_max.into_iter().chain(left).min();
@@ -267,9 +267,9 @@ impl LoggingIn<'_> {
         let (request, body) = match admit(frame, self.connection.controller) {
             Ok(Admitted::Call { request, body, .. }) => (ResponseTo::from(&request), body),
             Ok(Admitted::UnknownApiVersions { .. }) => {
-                return self.refuse("unknown ApiVersions in the middle of a login");
+                return self.refuse("unsupported ApiVersions version during SASL handshake");
             }
-            Ok(Admitted::Question { .. }) => return self.refuse("a question comes in the middle of a login"),
+            Ok(Admitted::Question { .. }) => return self.refuse("unexpected admin request during SASL handshake"),
             Err(why) => return self.refuse(&why),
         };
         let response = match request.api_key {
@@ -279,7 +279,7 @@ impl LoggingIn<'_> {
             _ => refusal::refusal(request.api_key, request.version, ErrorCode::IllegalSaslState.code())
                 .and_then(|body| encode(request, Body::from_parts(vec![body]))),
         };
-        self.answer_and_close("another request comes in the middle of a login", response)
+        self.answer_and_close("unexpected request during SASL handshake", response)
     }
 
     fn answer(&self, to: Option<ResponseTo>, token: Vec<u8>, lifetime: Duration) -> DispatchOutcome {

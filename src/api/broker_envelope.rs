@@ -47,7 +47,7 @@ pub(crate) fn is_envelope(services: &Services, connection: &Connection, frame: &
 
 /// The connection of the client whose request the envelope of `ctx` holds, unless the envelope is refused.
 pub(crate) fn open(ctx: &Context, envelope: &EnvelopeRequest) -> Result<Arc<Connection>, ApiError> {
-    let denied = |code| ApiError::new(code, "its sender is not in super.users and lacks CLUSTER_ACTION");
+    let denied = |code| ApiError::new(code, "the sender is not in super.users and lacks CLUSTER_ACTION permission");
     ctx.access().map_or(Ok(()), |access| access.cluster()).map_err(denied)?;
     let api_key = header::api_key(&envelope.request_data);
     if let Some(api) = REFUSED.iter().find(|api| api_key == Some(**api as i16)) {
@@ -72,7 +72,7 @@ pub(crate) fn seal(response: Option<Response>) -> EnvelopeResponse {
 pub(crate) fn refuse(ctx: &Context, error: &ApiError) -> EnvelopeResponse {
     if let Some(left_out) = ctx.services.logins.refused_nodes.admit(ctx.services.env.now()) {
         let (principal, peer) = (ctx.principal.to_string(), ctx.connection.peer);
-        tracing::warn!(?principal, %peer, left_out, "an envelope from another broker is refused: {}", error.message);
+        tracing::warn!(?principal, %peer, left_out, "rejected an envelope from another broker: {}", error.message);
     }
     EnvelopeResponse::default().with_error_code(error.code.code())
 }

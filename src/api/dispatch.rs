@@ -160,8 +160,8 @@ async fn quorum_message(services: Arc<Services>, connection: Arc<Connection>, fr
         _ if !services.may_act_as_node(&connection) => {
             if let Some(left_out) = services.logins.refused_nodes.admit(services.env.now()) {
                 let (principal, peer) = (connection.principal().to_string(), connection.peer);
-                let why = "its sender is not in super.users and lacks CLUSTER_ACTION";
-                tracing::warn!(?principal, %peer, left_out, "a message of the quorum is refused: {why}");
+                let why = "the sender is not in super.users and lacks CLUSTER_ACTION permission";
+                tracing::warn!(?principal, %peer, left_out, "rejected a metadata quorum request: {why}");
             }
             return None;
         }
@@ -247,7 +247,7 @@ mod tests {
     fn refusals_name_the_reason() {
         assert!(refusal(frame(4, 0, &[])).contains("invalid API key 4"));
         assert!(refusal(frame(-1, 0, &[])).contains("invalid API key -1"));
-        assert!(refusal(frame(3, 0, &[0x7f, 0xff, 0xff, 0xff])).contains("Metadata version 0: array longer"));
+        assert!(refusal(frame(3, 0, &[0x7f, 0xff, 0xff, 0xff])).contains("Metadata version 0: array length"));
         assert!(refusal(Bytes::from_static(&[0, 3])).contains("request header"));
         assert!(refusal(Bytes::new()).contains("request header"));
     }

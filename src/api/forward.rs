@@ -75,7 +75,7 @@ pub async fn forward(ctx: &Context, frame: Bytes) -> Forwarded {
                     EnvelopeContent::Response(response) => return Forwarded::Answered(response),
                     EnvelopeContent::NotController => {}
                     EnvelopeContent::Refused(code) => {
-                        tracing::warn!(%node, code, "the controller refused the envelope of a forwarded request");
+                        tracing::warn!(%node, code, "the controller rejected a forwarded request");
                         return Forwarded::Lost;
                     }
                 },

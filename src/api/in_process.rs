@@ -120,7 +120,7 @@ impl Transport for DispatchTransport {
             let is_unanswered = |produce: ProduceRequest| produce.acks == 0;
             if api_key == ProduceRequest::KEY && Decodable::decode(&mut body.clone(), version).is_ok_and(is_unanswered)
             {
-                return Err(ClientError::Invalid("a client inside the broker cannot produce with acks=0".into()));
+                return Err(ClientError::Invalid("an in-process client cannot produce with acks=0".into()));
             }
             let head = RequestHead { api_key, version, correlation_id: 0, client_id: Arc::clone(&self.client_id) };
             let mut frame = BytesMut::new();
@@ -172,7 +172,7 @@ impl DispatchTransport {
             Ok(outcome) => outcome.response().await,
             Err(_) => None,
         };
-        let closed = || PeerFailed::Unanswered("the broker sent no response; its log says why".into());
+        let closed = || PeerFailed::Unanswered("the broker sent no response; see the broker log".into());
         response.map(|response| response.without_size()).ok_or_else(closed)
     }
 
@@ -196,7 +196,7 @@ impl DispatchTransport {
         let exchange = self.env.spawn(async move {
             // The version is negotiated, so that a broker which takes no envelopes is named as such.
             let response = envelopes.attempt(Destination::Node(broker), 0..=0, &envelope, |response| {
-                Refusal::check(response.error_code, format_args!("the request of {principal}"))?;
+                Refusal::check(response.error_code, format_args!("request from {principal}"))?;
                 Ok(response.response_data.unwrap_or_default())
             });
             let response = response.await?;

@@ -180,9 +180,8 @@ fn admit(ctx: &Context, state: &StateLimit, kind: &str, more: usize) -> Result<(
 fn rejection(ctx: &Context, kind: &str, (used, limit): (usize, usize)) -> ApiError {
     let (used, limit) = (byte_size(used as u64), byte_size(limit as u64));
     let reason = format!(
-        "This broker has no memory for new {kind} of {}: they take {used} of {limit}, and the last fifth is \
-         reserved for principals that have added little. Raise ottla.memory.bytes, or let unused ones expire or \
-         delete them.",
+        "This broker has no memory left for new {kind} from {}: {used} of {limit} is in use, and the last 20% is \
+         reserved for principals with low usage. Raise ottla.memory.bytes, or delete unused ones or let them expire.",
         ctx.principal
     );
     if ctx.services.env.memory().should_log_rejection(ctx.services.env.wall_ms()) {

@@ -54,7 +54,7 @@ pub async fn keep_order_archive(services: Arc<Services>) {
             tracing::warn!(
                 topic = TOPIC,
                 error = error.message,
-                "cannot use the archive of completed orders, retrying"
+                "cannot access the archive of completed jobs, retrying"
             );
         }
         if outcome.is_err() || !ArchivedOrders::free_unneeded(&services.partitions) {
@@ -131,7 +131,7 @@ async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Resul
     visit_archive(services, ids, &mut visit).await?;
     let newest = ottla_metadata::orders::newest_archived(&image.orders, topic);
     if newest > after && !orders.iter().any(|order| order.id == newest) {
-        let why = format!("order {newest} is missing; replicas that have not carried it out serve no records");
+        let why = format!("job {newest} is missing; replicas that have not applied it will not serve records");
         return Err(ApiError::new(ErrorCode::KafkaStorageError, why));
     }
     ArchivedOrders::provide(&services.partitions, (topic, after), orders);

@@ -60,7 +60,7 @@ impl Context {
             return Ok(());
         }
         let noun = format!("{resource_type:?}").to_lowercase();
-        Err(ApiError::new(denied(resource_type), format!("that needs {needed:?} on the {noun}")))
+        Err(ApiError::new(denied(resource_type), format!("{needed:?} permission on the {noun} is required")))
     }
 
     /// Says of each fetched partition whether the client may read it. Partitions of one topic that follow each other

@@ -236,7 +236,7 @@ pub static APIS: &[Api] = &[
     api!(22, "InitProducerId", 0..=6, Here, init_producer_id(InitProducerIdRequest))
         .requires(&[Write.on(TransactionalId), IdempotentWrite.on(Cluster)])
         .last_unstable()
-        .gaps("two-phase commit (KIP-939): keeping a prepared transaction is refused with UNSUPPORTED_VERSION"),
+        .gaps("two-phase commit (KIP-939): a request to keep a prepared transaction fails with UNSUPPORTED_VERSION"),
     api!(23, "OffsetForLeaderEpoch", 2..=4, Here, offset_for_leader_epoch(OffsetForLeaderEpochRequest))
         .requires(&[Describe.on(Topic).or_on_cluster(ClusterAction)]),
     api!(24, "AddPartitionsToTxn", 0..=5, Here, add_partitions_to_txn(AddPartitionsToTxnRequest)).requires(&[
@@ -434,12 +434,12 @@ pub static APIS: &[Api] = &[
         streams_group_topology_description_update(StreamsGroupTopologyDescriptionUpdateRequest)
     )
     .requires(&[Read.on(Group)])
-    .gaps("no plugin can keep descriptions: every one is refused, as by Kafka without a plugin"),
+    .gaps("topology description plugins are not supported: every request is rejected, as in Kafka without a plugin"),
     api!(64, "UnregisterBroker", 0..=0, Controller, unregister_controller(UnregisterBrokerRequest))
         .requires(&[Alter.on(Cluster)])
         .under(94, "UnregisterController")
         .on(Scope::Both)
-        .gaps("voters are the registered controllers: one that votes cannot be unregistered, any other id succeeds"),
+        .gaps("only voters count as registered controllers: unregistering a voter fails, and any other ID succeeds"),
 ];
 
 /// The row with this key.
@@ -508,11 +508,12 @@ pub fn apis() -> impl Iterator<Item = (i16, &'static str)> {
 /// The text of `docs/reference/apis.md`: what is served, and what Kafka 4.4 serves beyond it.
 pub fn apis_markdown() -> String {
     let mut text = String::from(
-        "# APIs\n\nGenerated from `src/api/table.rs`; do not edit. *Versions* are those that Ottla serves, *Kafka 4.4* \
-         those that Kafka knows. *Listeners* are those of brokers, those of controllers, or both. *Decided by* says \
-         which node answers: the broker that was asked, or a controller. *Old* versions are served only with \
-         `ottla.old.request.versions.enable`: see [old clients](../develop/old-clients.md).\n\n\
-         | key | name | versions | Kafka 4.4 | listeners | decided by | not done |\n|---|---|---|---|---|---|---|\n",
+        "# APIs\n\nGenerated from `src/api/table.rs`; do not edit. *Versions* lists the versions that Ottla supports, \
+         and *Kafka 4.4* the versions that Kafka supports. *Listeners* shows whether the API is available on broker \
+         listeners, controller listeners or both. *Handled by* shows which node processes the request: the broker that \
+         receives it, or a controller. Versions marked *old* require `ottla.old.request.versions.enable`: see [old \
+         clients](../develop/old-clients.md).\n\n| key | name | versions | Kafka 4.4 | listeners | handled by | \
+         limitations |\n|---|---|---|---|---|---|---|\n",
     );
     for api in APIS {
         let decided = match api.route {
@@ -544,7 +545,7 @@ pub fn apis_markdown() -> String {
         let _ = writeln!(text, "| {key} | {name} | {versions}{advertised} | {kafka} | {scope} | {decided} | {gaps} |");
     }
     let missing: Vec<String> = missing_apis().map(|(key, name)| format!("{name} ({key})")).collect();
-    let _ = write!(text, "\nNot served: {}.\n", missing.join(", "));
+    let _ = write!(text, "\nNot supported: {}.\n", missing.join(", "));
     text
 }
 

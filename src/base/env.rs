@@ -350,7 +350,7 @@ impl Env {
             let left = deadline.saturating_duration_since(self.now());
             // The join is short once the body has returned: the thread only drops its thread-local state.
             if worked.recv_timeout(left) == Err(mpsc::RecvTimeoutError::Disconnected) && handle.join().is_err() {
-                tracing::warn!("a thread ended with a panic");
+                tracing::warn!("a thread panicked");
             }
         }
     }

@@ -81,11 +81,11 @@ impl AdminLog {
         };
         match alteration {
             Alteration::Change(changes) => {
-                self.note(format_args!("settings of {resource} changed: {}", listed(changes.iter().map(change))));
+                self.note(format_args!("settings changed for {resource}: {}", listed(changes.iter().map(change))));
             }
             Alteration::Replace(all) => {
                 let all = listed(all.iter().map(|(key, value)| shown(key, "=", value)));
-                self.note(format_args!("settings of {resource} replaced: {all}"));
+                self.note(format_args!("settings replaced for {resource}: {all}"));
             }
         }
     }

@@ -104,7 +104,7 @@ fn log_failures(claims: &[CreationGuard], outcome: CreatedTopics) {
     let mut failed = refused.filter(|(_, refused)| refused.code != ErrorCode::TopicAlreadyExists);
     if let Some((claim, refused)) = failed.next() {
         let others = failed.count();
-        tracing::warn!(topic = claim.name(), %refused, others, "automatic creation of topics failed");
+        tracing::warn!(topic = claim.name(), %refused, others, "automatic topic creation failed");
     }
 }
 

@@ -57,7 +57,7 @@ impl ProducerIds {
         match metadata.allocate_producer_ids().await {
             Ok(range) => self.refill(&block, range).ok_or(ErrorCode::CoordinatorLoadInProgress),
             Err(refused) => {
-                tracing::warn!(%refused, "cannot allocate a block of producer ids");
+                tracing::warn!(%refused, "cannot allocate a block of producer IDs");
                 Err(ErrorCode::CoordinatorLoadInProgress)
             }
         }

@@ -28,7 +28,7 @@ pub(super) enum LoadFailure {
 impl fmt::Display for LoadFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            LoadFailure::Journal(code) => write!(f, "reading the journal failed: {code}"),
+            LoadFailure::Journal(code) => write!(f, "cannot read the coordinator partition: {code}"),
             LoadFailure::Unreadable(what) => f.write_str(what),
         }
     }
@@ -45,7 +45,9 @@ pub(super) async fn load<S: Shard>(journal: &dyn Journal, mut shard: S) -> Resul
         }
         let reached = replay_batches(&mut shard, next, chunk).map_err(LoadFailure::Unreadable)?;
         if reached <= next {
-            return Err(LoadFailure::Unreadable(format!("reading offset {next} led back to {reached}")));
+            return Err(LoadFailure::Unreadable(format!(
+                "no progress reading from offset {next}: reached offset {reached}"
+            )));
         }
         next = reached;
     }

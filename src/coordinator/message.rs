@@ -82,7 +82,7 @@ pub trait RecordValue: MessageField {
         let mut message = MessageReader { rest: bytes, version: 0, is_flexible: false };
         let version = i16::read(&mut message, "version")?;
         if version < 0 {
-            return Err(format!("a value of version {version}"));
+            return Err(format!("invalid value version {version}"));
         }
         message.version = version.min(Self::VERSION_MAX);
         message.is_flexible = message.version >= Self::VERSION_FLEXIBLE;
@@ -93,7 +93,7 @@ pub trait RecordValue: MessageField {
         let mut message = MessageReader { rest: bytes, version: 0, is_flexible: false };
         let version = i16::read(&mut message, "version")?;
         if !(0..=Self::VERSION_MAX).contains(&version) {
-            return Err(format!("a value of unknown version {version}"));
+            return Err(format!("unknown value version {version}"));
         }
         (message.version, message.is_flexible) = (version, version >= Self::VERSION_FLEXIBLE);
         let mut value = Self::read(&mut message, "value")?;
@@ -173,7 +173,7 @@ impl MessageWriter {
 
 impl<'a> MessageReader<'a> {
     fn take(&mut self, length: usize, name: &str) -> Result<&'a [u8], String> {
-        let missing = || format!("{name} of {length} bytes where {} are left", self.rest.len());
+        let missing = || format!("{name} needs {length} bytes, but only {} remain", self.rest.len());
         let (taken, rest) = self.rest.split_at_checked(length).ok_or_else(missing)?;
         self.rest = rest;
         Ok(taken)
@@ -191,10 +191,10 @@ impl<'a> MessageReader<'a> {
             let [byte] = self.array::<1>(name)?;
             value |= u64::from(byte & 0x7f) << shift;
             if byte & 0x80 == 0 {
-                return u32::try_from(value).map_err(|_| format!("{name}: varint above 32 bits"));
+                return u32::try_from(value).map_err(|_| format!("{name}: varint exceeds 32 bits"));
             }
         }
-        Err(format!("{name}: varint of more than 5 bytes"))
+        Err(format!("{name}: varint is longer than 5 bytes"))
     }
 
     /// Reads what [`MessageWriter::length`] writes.
@@ -206,7 +206,7 @@ impl<'a> MessageReader<'a> {
         };
         match length {
             -1 => Ok(None),
-            _ => usize::try_from(length).map(Some).map_err(|_| format!("{name} of length {length}")),
+            _ => usize::try_from(length).map(Some).map_err(|_| format!("{name} has invalid length {length}")),
         }
     }
 
@@ -232,7 +232,7 @@ impl<'a> MessageReader<'a> {
 
     /// Fails if bytes are left over.
     pub fn end(&self) -> Result<(), String> {
-        if self.rest.is_empty() { Ok(()) } else { Err(format!("{} bytes are left over", self.rest.len())) }
+        if self.rest.is_empty() { Ok(()) } else { Err(format!("{} unexpected trailing bytes", self.rest.len())) }
     }
 }
 
@@ -291,7 +291,8 @@ impl MessageField for Option<Arc<str>> {
 
     fn read(message: &mut MessageReader<'_>, name: &str) -> Result<Option<Arc<str>>, String> {
         let Some(length) = message.length(true, name)? else { return Ok(None) };
-        let text = std::str::from_utf8(message.take(length, name)?).map_err(|_| format!("{name} is not UTF-8"))?;
+        let text =
+            std::str::from_utf8(message.take(length, name)?).map_err(|_| format!("{name} is not valid UTF-8"))?;
         Ok(Some(Arc::from(text)))
     }
 }

@@ -157,13 +157,13 @@ async fn run<S: Shard>(context: ShardContext, mut mailbox: mpsc::Receiver<ShardM
         let reason = match outcome {
             Ok(ShardEnd::Unreachable) => return,
             Ok(ShardEnd::JournalLost(code)) => {
-                tracing::info!(shard = %context.name, %code, "coordinator shard unloaded");
+                tracing::info!(shard = %context.name, %code, "coordinator partition unloaded");
                 return;
             }
             Ok(ShardEnd::Failed(reason)) => reason,
             Err(panic) => panic_text(&*panic),
         };
-        tracing::error!(shard = %context.name, %reason, "coordinator shard failed, reloading");
+        tracing::error!(shard = %context.name, %reason, "coordinator partition failed, reloading");
         if refuse_during(&mut mailbox, context.env().sleep(RELOAD_PAUSE)).await.is_none() {
             return;
         }
@@ -186,8 +186,8 @@ async fn load_and_serve<S: Shard>(context: &ShardContext, mailbox: &mut mpsc::Re
     let took_ms = context.env().now().duration_since(started).as_millis() as u64;
     match context.journal.log_end() {
         // A new broker has fifty empty shards, which are not worth fifty lines.
-        0 => tracing::debug!(shard = %context.name, "coordinator shard is new"),
-        end => tracing::info!(shard = %context.name, end, took_ms, "coordinator shard loaded"),
+        0 => tracing::debug!(shard = %context.name, "coordinator partition is empty"),
+        end => tracing::info!(shard = %context.name, end, took_ms, "coordinator partition loaded"),
     }
     ServingShard::new(context, shard).serve(mailbox).await
 }
@@ -310,7 +310,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         if loses_journal(code) {
             return Err(code);
         }
-        tracing::debug!(shard = %self.context.name, %code, "append refused");
+        tracing::debug!(shard = %self.context.name, %code, "append rejected");
         // Nothing was appended, so the refusal waits for no commit.
         if let Some(reply) = self.replies.remove(&id) {
             drop(reply.send(Err(S::client_code(code))));
@@ -341,7 +341,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         let decision = self.context.in_context(|context| self.shard.expire(context, &timer));
         match self.carry_out(decision) {
             Err(code) if !loses_journal(code) => {
-                tracing::warn!(shard = %self.context.name, ?timer, %code, "append for a timer refused, retrying");
+                tracing::warn!(shard = %self.context.name, ?timer, %code, "append for a timer rejected, retrying");
                 self.timers.set(timer, now + TIMER_RETRY_PAUSE);
                 Ok(())
             }

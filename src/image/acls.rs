@@ -165,7 +165,7 @@ pub(super) fn encode(acl: &Acl, out: &mut FieldWriter) {
 
 pub(super) fn decode(body: &mut FieldReader<'_>) -> Result<Acl, MalformedMetadata> {
     fn coded<T>(body: &mut FieldReader<'_>, from: fn(i8) -> Option<T>) -> Result<T, MalformedMetadata> {
-        i8::try_from(body.u8()?).ok().and_then(from).ok_or(MalformedMetadata("an unknown word in an ACL"))
+        i8::try_from(body.u8()?).ok().and_then(from).ok_or(MalformedMetadata("unknown value in an ACL"))
     }
     Ok(Acl {
         pattern: ResourcePattern {

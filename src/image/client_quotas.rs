@@ -114,7 +114,7 @@ impl QuotaEntity {
             entity_kind::USER => QuotaEntity::User(name()?),
             entity_kind::USER_CLIENT => QuotaEntity::UserClient { user: name()?, client: name()? },
             entity_kind::IP => QuotaEntity::Ip(name()?),
-            _ => return Err(MalformedMetadata("an unknown kind of quota entity")),
+            _ => return Err(MalformedMetadata("unknown quota entity type")),
         })
     }
 }

@@ -57,7 +57,7 @@ impl ClusterRecord {
             _ => return MetadataRecord::decode_tagged(tag, version, body).map(ClusterRecord::Base),
         };
         if version == 0 && !body.is_empty() {
-            return Err(MalformedMetadata("bytes behind the fields of a known version"));
+            return Err(MalformedMetadata("trailing bytes after the last field"));
         }
         Ok(record)
     }

@@ -54,5 +54,5 @@ pub(super) fn decode(body: &mut FieldReader<'_>) -> Result<ScramCredential, Malf
 /// The mechanism with this number.
 pub(super) fn mechanism(code: u8) -> Result<ScramMechanism, MalformedMetadata> {
     let code = i8::try_from(code).ok();
-    code.and_then(ScramMechanism::from_code).ok_or(MalformedMetadata("an unknown SCRAM mechanism"))
+    code.and_then(ScramMechanism::from_code).ok_or(MalformedMetadata("unknown SCRAM mechanism"))
 }

@@ -164,13 +164,13 @@ impl<'a> FieldReader<'a> {
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8], MalformedMetadata> {
-        let (taken, left) = self.left.split_at_checked(length).ok_or(MalformedMetadata("it ends too early"))?;
+        let (taken, left) = self.left.split_at_checked(length).ok_or(MalformedMetadata("truncated data"))?;
         self.left = left;
         Ok(taken)
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], MalformedMetadata> {
-        let (taken, left) = self.left.split_first_chunk::<N>().ok_or(MalformedMetadata("it ends too early"))?;
+        let (taken, left) = self.left.split_first_chunk::<N>().ok_or(MalformedMetadata("truncated data"))?;
         self.left = left;
         Ok(*taken)
     }
@@ -183,7 +183,7 @@ impl<'a> FieldReader<'a> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
-            _ => Err(MalformedMetadata("a flag that is neither 0 nor 1")),
+            _ => Err(MalformedMetadata("boolean is neither 0 nor 1")),
         }
     }
 
@@ -225,7 +225,7 @@ impl<'a> FieldReader<'a> {
     }
 
     pub fn str(&mut self) -> Result<&'a str, MalformedMetadata> {
-        std::str::from_utf8(self.bytes()?).map_err(|_| MalformedMetadata("text that is not UTF-8"))
+        std::str::from_utf8(self.bytes()?).map_err(|_| MalformedMetadata("invalid UTF-8"))
     }
 
     pub fn string(&mut self) -> Result<String, MalformedMetadata> {
@@ -247,7 +247,7 @@ impl<'a> FieldReader<'a> {
     ) -> Result<Vec<T>, MalformedMetadata> {
         let count = self.u32()? as usize;
         if count > self.left.len() / element_bytes_min.max(1) {
-            return Err(MalformedMetadata("a list longer than its bytes"));
+            return Err(MalformedMetadata("list length exceeds the remaining bytes"));
         }
         let mut values = Vec::with_capacity(count);
         for _ in 0..count {
@@ -284,15 +284,18 @@ mod tests {
         let mut out = FieldWriter::new();
         out.u32(u32::MAX);
         let bytes = out.into_bytes();
-        assert_eq!(FieldReader::new(&bytes).brokers(), Err(MalformedMetadata("a list longer than its bytes")));
+        assert_eq!(
+            FieldReader::new(&bytes).brokers(),
+            Err(MalformedMetadata("list length exceeds the remaining bytes"))
+        );
     }
 
     #[test]
     fn fields_end_where_the_bytes_end() {
-        assert_eq!(FieldReader::new(&[0, 0, 0]).u32(), Err(MalformedMetadata("it ends too early")));
-        assert_eq!(FieldReader::new(&[0, 0, 0, 9, 1]).bytes(), Err(MalformedMetadata("it ends too early")));
-        assert_eq!(FieldReader::new(&[7]).bool(), Err(MalformedMetadata("a flag that is neither 0 nor 1")));
-        assert_eq!(FieldReader::new(&[0, 0, 0, 1, 0xff]).str(), Err(MalformedMetadata("text that is not UTF-8")));
+        assert_eq!(FieldReader::new(&[0, 0, 0]).u32(), Err(MalformedMetadata("truncated data")));
+        assert_eq!(FieldReader::new(&[0, 0, 0, 9, 1]).bytes(), Err(MalformedMetadata("truncated data")));
+        assert_eq!(FieldReader::new(&[7]).bool(), Err(MalformedMetadata("boolean is neither 0 nor 1")));
+        assert_eq!(FieldReader::new(&[0, 0, 0, 1, 0xff]).str(), Err(MalformedMetadata("invalid UTF-8")));
     }
 
     #[test]

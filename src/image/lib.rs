@@ -90,7 +90,7 @@ pub struct ReplayError(pub String);
 
 impl fmt::Display for ReplayError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "a metadata record does not fit: {}", self.0)
+        write!(f, "cannot apply a metadata record: {}", self.0)
     }
 }
 
@@ -241,12 +241,12 @@ impl ClusterImage {
     pub fn decode_snapshot(bytes: &[u8]) -> io::Result<ClusterImage> {
         let mut fields = FieldReader::new(bytes);
         if fields.u8()? != SNAPSHOT_VERSION {
-            return Err(MalformedMetadata("a snapshot of an unknown version").into());
+            return Err(MalformedMetadata("unknown snapshot version").into());
         }
         let index = ImageIndex { controller_epoch: fields.i32()?, next_offset: fields.i64()? };
         let records = fields.list(RECORD_BYTES_MIN, ClusterRecord::decode)?;
         if !fields.is_empty() {
-            return Err(MalformedMetadata("bytes behind the last record of a snapshot").into());
+            return Err(MalformedMetadata("trailing bytes after the last snapshot record").into());
         }
         let mut empty = ClusterImage::default();
         // The claim in a snapshot is the newest one of many, and raises the epoch from its predecessor.

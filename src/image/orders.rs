@@ -188,7 +188,7 @@ impl Orders {
         match change {
             OrderChange::Given(order) => {
                 if order.id <= self.latest() {
-                    return Err(format!("order {} does not follow {}", order.id, self.latest()));
+                    return Err(format!("job {} does not follow job {}", order.id, self.latest()));
                 }
                 let state = OrderState { order: order.clone(), nodes: BTreeMap::new(), tier: None, completed_ms: None };
                 self.by_id.insert(order.id, Arc::new(state));
@@ -210,7 +210,7 @@ impl Orders {
     pub(super) fn archive(&mut self, id: u32, keeps_summary: bool) -> Result<(), String> {
         let state = self.state(id)?;
         if state.completed_ms.is_none() {
-            return Err(format!("order {id} is not complete"));
+            return Err(format!("job {id} is not complete"));
         }
         state.order = Arc::new(Order { hashes: Arc::default(), ends: Vec::new(), ..(*state.order).clone() });
         if !keeps_summary {
@@ -226,7 +226,7 @@ impl Orders {
     }
 
     fn state(&mut self, id: u32) -> Result<&mut OrderState, String> {
-        self.by_id.get_mut(&id).map(Arc::make_mut).ok_or_else(|| format!("there is no order {id}"))
+        self.by_id.get_mut(&id).map(Arc::make_mut).ok_or_else(|| format!("job {id} does not exist"))
     }
 
     /// The changes that build it from nothing.
@@ -301,7 +301,7 @@ impl Order {
     fn decode(body: &mut FieldReader<'_>) -> Result<Order, MalformedMetadata> {
         Ok(Order {
             id: body.u32()?,
-            kind: *KINDS.get(usize::from(body.u8()?)).ok_or(MalformedMetadata("an unknown kind of order"))?,
+            kind: *KINDS.get(usize::from(body.u8()?)).ok_or(MalformedMetadata("unknown job type"))?,
             given_ms: body.i64()?,
             salt: body.uuid()?.0,
             topic: body.uuid()?,
@@ -355,7 +355,7 @@ impl OrderChange {
                 },
             },
             2 => OrderChange::Completed { id: body.u32()?, at_ms: body.i64()? },
-            _ => return Err(MalformedMetadata("an unknown change of an order")),
+            _ => return Err(MalformedMetadata("unknown job update type")),
         })
     }
 }

@@ -217,7 +217,7 @@ impl MetadataRecord {
     ) -> Result<MetadataRecord, MalformedMetadata> {
         let record = MetadataRecord::decode_body(tag, version, &mut body)?;
         if version <= newest_version(tag) && !body.is_empty() {
-            return Err(MalformedMetadata("bytes behind the fields of a known version"));
+            return Err(MalformedMetadata("trailing bytes after the last field"));
         }
         Ok(record)
     }
@@ -252,7 +252,7 @@ impl MetadataRecord {
                 change: PartitionChange::decode(version, body)?,
             },
             tag::CONFIG => MetadataRecord::Config {
-                kind: ResourceKind::from_code(body.u8()?).ok_or(MalformedMetadata("an unknown kind of resource"))?,
+                kind: ResourceKind::from_code(body.u8()?).ok_or(MalformedMetadata("unknown resource type"))?,
                 name: body.string()?,
                 key: body.string()?,
                 value: body.optional(FieldReader::string)?,
@@ -275,7 +275,7 @@ impl MetadataRecord {
             }
             tag::TIER => MetadataRecord::Tier(TierRecord::decode(body)?),
             tag::ORDER => MetadataRecord::Order(OrderChange::decode(body)?),
-            _ => return Err(MalformedMetadata("an unknown record tag: written by a newer release")),
+            _ => return Err(MalformedMetadata("unknown record tag: written by a newer release")),
         })
     }
 }

@@ -125,7 +125,7 @@ impl TierManifest {
             TierRecord::Start { id, offset } => self.raise_start(*id, *offset)?,
             TierRecord::Replace { id, run } => self.replace(*id, run)?,
             TierRecord::Adopt { id } => {
-                let draft = self.logs.remove(&(RemoteKind::Draft, *id)).ok_or("a draft that does not exist")?;
+                let draft = self.logs.remove(&(RemoteKind::Draft, *id)).ok_or("the draft log does not exist")?;
                 self.remove((RemoteKind::Copy, *id));
                 self.logs.insert((RemoteKind::Copy, *id), draft);
             }
@@ -177,10 +177,10 @@ impl TierManifest {
 
     fn append(&mut self, id: RemoteId, runs: &[Run]) -> Result<(), String> {
         runs.iter().try_for_each(|run| self.count_live(run))?;
-        let log = self.logs.get_mut(&id).ok_or("runs of a log that is not open")?;
+        let log = self.logs.get_mut(&id).ok_or("cannot append runs: the log is not open")?;
         for run in runs {
             if (run.from != log.end || run.to <= run.from) && !sabotage::on(sabotage::TierRunOverlaps) {
-                return Err(format!("the run {}..{} does not follow offset {}", run.from, run.to, log.end));
+                return Err(format!("run {}..{} does not follow offset {}", run.from, run.to, log.end));
             }
             (log.end, log.bytes) = (run.to, log.bytes + u64::from(run.bytes));
         }
@@ -189,7 +189,7 @@ impl TierManifest {
     }
 
     fn raise_start(&mut self, id: RemoteId, offset: Offset) -> Result<(), String> {
-        let log = self.logs.get_mut(&id).ok_or("the start of a log that is not open")?;
+        let log = self.logs.get_mut(&id).ok_or("cannot set the start offset: the log is not open")?;
         log.start = log.start.max(offset);
         log.end = log.end.max(offset);
         let below = 0..log.index_of(log.start);
@@ -201,7 +201,7 @@ impl TierManifest {
     }
 
     fn replace(&mut self, id: RemoteId, run: &Run) -> Result<(), String> {
-        let log = self.logs.get(&id).ok_or("a run of a log that is not open")?;
+        let log = self.logs.get(&id).ok_or("cannot replace a run: the log is not open")?;
         let old = log.runs.get(log.index_of(run.from)..log.index_of(run.to)).unwrap_or_default();
         if !replaces_exactly(old, run, log.start) {
             return Err(format!("no runs cover exactly {}..{}", run.from, run.to));
@@ -241,9 +241,9 @@ impl TierManifest {
 
     fn count_live(&mut self, run: &Run) -> Result<(), String> {
         let pack = self.packs.get_mut(&run.pack).filter(|pack| pack.state == PackState::Committed);
-        let pack = pack.ok_or_else(|| format!("a run in pack {}, which is not committed", run.pack))?;
+        let pack = pack.ok_or_else(|| format!("a run refers to uncommitted pack {}", run.pack))?;
         let live_bytes = pack.live_bytes.checked_add(run.length).filter(|_| run.length > 0);
-        pack.live_bytes = live_bytes.ok_or("a run of an impossible length")?;
+        pack.live_bytes = live_bytes.ok_or("invalid run length")?;
         self.live_bytes += u64::from(run.length);
         Ok(())
     }
@@ -316,11 +316,11 @@ impl TierManifest {
     fn set_span(&mut self, id: TopicIdPartition, start: Offset, span: Option<Arc<IndexedSpan>>) -> Result<(), String> {
         let remote = (RemoteKind::Tiered, id);
         self.take_span(id);
-        let log = self.logs.get_mut(&remote).ok_or("the span of a log that is not open")?;
+        let log = self.logs.get_mut(&remote).ok_or("cannot set an index span: the log is not open")?;
         let covered = span.as_ref().map_or(0, |span| log.index_of(span.to));
         let next = log.runs.get(covered).map_or(log.end, |run| run.from);
         if span.as_ref().map_or(start < next, |span| span.to != next || !(span.first.from..span.to).contains(&start)) {
-            return Err(format!("a span does not fit between the offsets {start} and {next}"));
+            return Err(format!("an index span does not fit between offsets {start} and {next}"));
         }
         (log.start, log.bytes) = (start, log.bytes + span.as_ref().map_or(0, |span| span.bytes));
         self.splice(remote, 0..covered, None);

@@ -112,7 +112,7 @@ impl Topics {
 
     pub(super) fn add(&mut self, id: TopicId, name: &str) -> Result<(), String> {
         if self.by_name.contains_key(name) || self.names.contains_key(&id) {
-            return Err(format!("topic {name} with id {id} exists already"));
+            return Err(format!("topic {name} with ID {id} already exists"));
         }
         let name: TopicName = name.into();
         let topic = Arc::new(Topic { id, name: name.clone(), partitions: Vec::new() });
@@ -154,7 +154,7 @@ impl Topics {
     ) -> Result<(), String> {
         let topic = self.topic_mut(id)?;
         if usize::try_from(index) != Ok(topic.partitions.len()) {
-            return Err(format!("partition {index} of {} does not follow its last one", topic.name));
+            return Err(format!("partition {index} of {} is out of sequence", topic.name));
         }
         topic.partitions.push(partition);
         self.partitions += 1;
@@ -211,7 +211,7 @@ pub fn earlier_ids(topics: &Topics, name: &str, id: TopicId) -> Vec<TopicId> {
 }
 
 fn unknown(id: TopicId) -> String {
-    format!("topic id {id} does not exist")
+    format!("topic ID {id} does not exist")
 }
 
 /// The form that names with `.` and `_` share in metrics; `None` if the name has neither.

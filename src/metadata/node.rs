@@ -178,7 +178,9 @@ impl Metadata {
         let wanted = options.cluster_id.unwrap_or_else(|| known.clone());
         if !known.is_none() && wanted != known {
             quorum.shutdown().await;
-            return Err(StartError::Identity(format!("it is of cluster {known}, this is cluster {wanted}")));
+            return Err(StartError::Identity(format!(
+                "it belongs to cluster {known}, but this node is configured for cluster {wanted}"
+            )));
         }
         let cluster_id = if wanted.is_none() { env.random_uuid().into() } else { wanted };
         // Not that of the broker, which the next process may use again.
@@ -301,7 +303,7 @@ impl Metadata {
         let mut ended = self.ended.clone();
         match ended.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or_default(),
-            Err(_) => "the metadata controller has been aborted".into(),
+            Err(_) => "the metadata controller was aborted".into(),
         }
     }
 
@@ -339,7 +341,7 @@ fn bootstrap(
 async fn active(tasks: &ControllerTasks, ended: watch::Receiver<Option<String>>) -> Result<(), String> {
     let mut active = tasks.requests.active.clone();
     if active.wait_for(Option::is_some).await.is_err() {
-        return Err(ended.borrow().clone().unwrap_or_else(|| "the metadata controller has ended".into()));
+        return Err(ended.borrow().clone().unwrap_or_else(|| "the metadata controller has stopped".into()));
     }
     Ok(())
 }

@@ -260,7 +260,7 @@ fn decode<T: DeserializeOwned>(body: &[u8]) -> Option<T> {
 }
 
 fn other_release() -> ApiError {
-    ApiError::new(ErrorCode::UnsupportedVersion, "the active controller runs a release that cannot do this")
+    ApiError::new(ErrorCode::UnsupportedVersion, "the active controller's version does not support this operation")
 }
 
 /// Changes a mirror. Returns once this broker's image has the change.

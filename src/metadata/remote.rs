@@ -237,7 +237,7 @@ impl Metadata {
                 PeerFailed::NotSent(why) => ApiError::new(ErrorCode::NotController, why),
                 PeerFailed::Unanswered(why) => ApiError::new(ErrorCode::RequestTimedOut, why),
             }),
-            _ = deposed => Err(ApiError::new(ErrorCode::RequestTimedOut, "another controller is active")),
+            _ = deposed => Err(ApiError::new(ErrorCode::RequestTimedOut, "the active controller changed")),
         }
     }
 }

@@ -22,7 +22,7 @@ impl Metadata {
         let ours = self.image().cluster_id.to_string();
         match cluster_id {
             Some(theirs) if theirs != ours => {
-                let why = format!("This is cluster {ours}, not {theirs}.");
+                let why = format!("This node belongs to cluster {ours}, not {theirs}.");
                 Err(ApiError::new(ErrorCode::InconsistentClusterId, why))
             }
             _ => Ok(()),
@@ -95,10 +95,10 @@ impl Metadata {
         match &self.role {
             NodeRole::Controller { quorum, .. } if self.is_active() => Ok(quorum),
             NodeRole::Controller { quorum, .. } if quorum.describe().is_some() => {
-                let why = "The leader has not yet committed anything of its own.";
+                let why = "The leader has not committed a record in its epoch yet.";
                 Err(ApiError::new(ErrorCode::RequestTimedOut, why))
             }
-            _ => Err(ApiError::new(ErrorCode::NotLeaderOrFollower, "This node does not lead the quorum.")),
+            _ => Err(ApiError::new(ErrorCode::NotLeaderOrFollower, "This node is not the quorum leader.")),
         }
     }
 
@@ -106,7 +106,7 @@ impl Metadata {
     fn check_identity(&self, directory: KafkaUuid, member: Option<&Member>) -> Result<(), ApiError> {
         let NodeRole::Controller { listener, .. } = &self.role else { return Ok(()) };
         if directory.is_zero() {
-            return Err(ApiError::new(ErrorCode::InvalidRequest, "A voter has a directory id."));
+            return Err(ApiError::new(ErrorCode::InvalidRequest, "A voter must have a directory ID."));
         }
         let listens =
             |member: &Member| member.endpoints.iter().any(|endpoint| Some(&endpoint.listener) == listener.as_ref());
@@ -132,7 +132,7 @@ impl Metadata {
         if (min..=max).contains(&level) {
             return Ok(());
         }
-        let why = format!("{voter} supports {feature} from {min} to {max}, the quorum is at {level}.");
+        let why = format!("{voter} supports {feature} levels {min} to {max}, but the quorum is at level {level}.");
         Err(ApiError::new(ErrorCode::InvalidRequest, why))
     }
 }

@@ -101,7 +101,7 @@ pub(super) async fn serve(
         () = rare(reached(&mut phase, NetworkPhase::Closed)) => {}
         () = rare(used.must_close()) => {
             let Connection { id, peer, .. } = &*connection;
-            tracing::info!(connection = id, %peer, "connection closed: max.connections is exceeded");
+            tracing::info!(connection = id, %peer, "connection closed: max.connections exceeded");
         }
         () = deferring(serving) => {}
     }
@@ -357,7 +357,7 @@ impl ResponseWriter<'_> {
                 && self.connection.response_pool.get().is_some_and(|pool| pool.waiting() > 0)
             {
                 let Connection { id, peer, .. } = self.connection;
-                let why = "the client does not read its responses, and fetches wait for memory";
+                let why = "the client is not reading its responses while other fetches wait for memory";
                 tracing::info!(connection = id, %peer, "connection closed: {why}");
                 return Err(io::ErrorKind::TimedOut.into());
             }

@@ -255,7 +255,7 @@ impl Network {
     pub async fn stop(&self, grace: Duration) {
         self.shared.phase.send_replace(NetworkPhase::Draining);
         if self.shared.env.timeout(grace, self.shared.phase.closed()).await.is_none() {
-            tracing::info!("shutdown timed out: requests in flight are not answered");
+            tracing::info!("shutdown timed out: dropping in-flight requests");
         }
         self.shared.phase.send_replace(NetworkPhase::Closed);
         self.shared.phase.closed().await;
@@ -337,7 +337,7 @@ impl Acceptor {
     fn admit(&self, stream: Box<dyn Duplex>, peer: SocketAddr) {
         let address = peer.ip().to_canonical();
         if let Some(wait) = self.shared.quotas.connected(address) {
-            let reason = || format!("The address {address} opens connections faster than its connection_creation_rate");
+            let reason = || format!("Address {address} exceeded its connection_creation_rate quota");
             self.shared.refusals.note_connection(address, "THROTTLED", reason);
             return self.close_later(stream, wait);
         }
@@ -349,8 +349,7 @@ impl Acceptor {
                 listener, %peer, limit,
                 "connection rejected: address already has the configured maximum of connections"
             );
-            let reason =
-                || format!("The address {address} has the {limit} connections that max.connections.per.ip allows");
+            let reason = || format!("Address {address} reached the max.connections.per.ip limit of {limit}");
             self.shared.refusals.note_connection(address, "TOO_MANY_CONNECTIONS", reason);
             return;
         };

@@ -103,7 +103,9 @@ fn overrides(text: &str) -> BTreeMap<IpAddr, usize> {
         });
         match parsed {
             Some((address, count)) => drop(overrides.insert(address, count)),
-            None => tracing::warn!(entry, "ignored in max.connections.per.ip.overrides: expected address:count"),
+            None => {
+                tracing::warn!(entry, "ignoring invalid max.connections.per.ip.overrides entry: expected address:count")
+            }
         }
     }
     overrides

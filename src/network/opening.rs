@@ -79,7 +79,7 @@ pub(super) async fn open(
     let Some(tls) = security.and_then(|security| security.tls.as_ref()) else { return Some(stream) };
     let opened =
         shared.env.timeout(LOGIN_TIMEOUT, shared.handshakes.run(&shared.env, tls.accept_unless_probe(stream))).await;
-    match opened.unwrap_or_else(|| Err("the client takes too long for its TLS handshake".into())) {
+    match opened.unwrap_or_else(|| Err("TLS handshake timed out".into())) {
         Ok(None) => None,
         Ok(Some((stream, name))) => {
             // On a SASL listener the principal comes from SASL, not from the certificate.
@@ -91,7 +91,7 @@ pub(super) async fn open(
         Err(why) => {
             let Connection { id, peer, .. } = &**connection;
             stats.failed_handshakes.add(1);
-            let reason = || format!("The listener {} closed a connection: {why}", connection.listener);
+            let reason = || format!("Listener {} closed a connection: {why}", connection.listener);
             shared.refusals.note_connection(peer.ip(), "SSL_HANDSHAKE_FAILED", reason);
             if let Some(left_out) = shared.failed_handshakes.admit(shared.env.now()) {
                 tracing::info!(connection = id, %peer, left_out, "connection closed: {why}");

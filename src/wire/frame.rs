@@ -32,7 +32,7 @@ pub struct FrameRefused {
 
 impl std::fmt::Display for FrameRefused {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "frame of {} bytes refused", self.size)
+        write!(f, "request size {} is invalid or too large", self.size)
     }
 }
 

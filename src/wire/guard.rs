@@ -27,7 +27,7 @@ const ANSWER_ELEMENTS_MAX: usize = 10 * ELEMENTS_MAX;
 /// and whoever compares the items of a list in a string may take the square of its length.
 pub const STRING_BYTES_MAX: usize = i16::MAX as usize;
 
-const STRING_TOO_LONG: &str = "string longer than any";
+const STRING_TOO_LONG: &str = "string exceeds 32767 bytes";
 
 /// An unknown tagged field counts as this many elements: the first one of a struct costs a map node of 400 bytes.
 const UNKNOWN_TAG_ELEMENTS: usize = 4;
@@ -117,7 +117,7 @@ impl Walk<'_> {
             Kind::Struct { nullable: true, shape } => match self.cursor.i8()? {
                 1 => self.fields(shape),
                 -1 => Ok(()),
-                _ => Err(self.cursor.malformed("neither a struct nor null")),
+                _ => Err(self.cursor.malformed("invalid marker for a nullable struct")),
             },
         }
     }
@@ -150,14 +150,14 @@ impl Walk<'_> {
         match length {
             Some(length) => self.cursor.take(length).map(drop),
             None if nullable => Ok(()),
-            None => Err(self.cursor.malformed("null where a value must be")),
+            None => Err(self.cursor.malformed("null in a non-nullable field")),
         }
     }
 
     fn array(&mut self, count: Option<usize>, nullable: bool, element: &Kind) -> Result<(), Malformed> {
         let Some(count) = count else { return self.skip(None, nullable) };
         if count > self.cursor.remaining() / element.bytes_min() {
-            return Err(self.cursor.malformed("array longer than its bytes"));
+            return Err(self.cursor.malformed("array length exceeds the remaining bytes"));
         }
         self.count(count)?;
         if element.is_fixed() {
@@ -183,7 +183,7 @@ impl Walk<'_> {
             let tag = self.cursor.unsigned_varint()?;
             let size = self.cursor.unsigned_varint()? as usize;
             if size > self.cursor.remaining() {
-                return Err(self.cursor.malformed("tagged field longer than its bytes"));
+                return Err(self.cursor.malformed("tagged field size exceeds the remaining bytes"));
             }
             let start = self.cursor.position();
             match known.iter().find(|(known, _)| *known == tag) {
@@ -194,7 +194,7 @@ impl Walk<'_> {
                 }
             }
             if self.cursor.position() - start != size {
-                return Err(self.cursor.malformed("tagged field is not as long as announced"));
+                return Err(self.cursor.malformed("tagged field does not match its declared size"));
             }
         }
         Ok(())

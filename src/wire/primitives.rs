@@ -38,7 +38,7 @@ impl<'a> Cursor<'a> {
     /// The next `count` bytes.
     pub fn take(&mut self, count: usize) -> Result<&'a [u8], Malformed> {
         if count > self.remaining() {
-            return Err(self.malformed("bytes end too early"));
+            return Err(self.malformed("unexpected end of data"));
         }
         let taken = &self.bytes[self.at..self.at + count];
         self.at += count;

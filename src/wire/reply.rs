@@ -209,7 +209,7 @@ impl Response {
     fn seal(mut head: BytesMut, rest: Vec<Bytes>) -> Result<Response, NotEncodable> {
         let bytes = head.len() + rest.iter().map(Bytes::len).sum::<usize>() - SIZE_BYTES;
         let Ok(size) = i32::try_from(bytes) else {
-            return Err(NotEncodable(format!("a response of {bytes} bytes exceeds a frame")));
+            return Err(NotEncodable(format!("a response of {bytes} bytes exceeds the maximum frame size")));
         };
         head[..SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
         Ok(Response { head: head.freeze(), rest })

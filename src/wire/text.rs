@@ -79,7 +79,7 @@ impl Rewriting<'_> {
         };
         let text = String::from_utf8_lossy(self.cursor.take(length)?);
         if text.len() > STRING_BYTES_MAX {
-            return Err(self.cursor.malformed("string longer than any"));
+            return Err(self.cursor.malformed("string exceeds 32767 bytes"));
         }
         self.changed |= matches!(text, Cow::Owned(_));
         put_string_length(&mut self.out, compact, Some(text.len()));

@@ -19,7 +19,7 @@ pub(super) async fn skip(ctx: &Context, order: SkipDamaged) -> Result<Vec<(Offse
         let skipped = DiskCare(&services.partitions).skip(partition.id(), is_forced).await;
         let skipped = skipped.map_err(|why| ApiError::new(ErrorCode::InvalidRequest, why))?;
         if !skipped.is_empty() {
-            log.note(format_args!("damaged records of {partition:?} skipped: offsets {}", describe_offsets(&skipped)));
+            log.note(format_args!("damaged records skipped in {partition:?}: offsets {}", describe_offsets(&skipped)));
         }
         Ok(skipped.into_iter().map(|offsets| (offsets.start, offsets.end - 1)).collect())
     });

@@ -20,7 +20,7 @@ pub(super) async fn page(ctx: &Context, question: GroupPageInquiry) -> Result<Gr
     let may = |resource, name: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, resource, name));
     let only = question.topic.as_deref();
     if only.is_some_and(|topic| !may(ResourceType::Topic, topic)) {
-        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, "it needs Describe on the topic"));
+        return Err(ApiError::new(ErrorCode::TopicAuthorizationFailed, "Describe permission on the topic is required"));
     }
     let may_list = may(ResourceType::Cluster, CLUSTER_NAME);
     let groups = |group: &str| may_list || may(ResourceType::Group, group);

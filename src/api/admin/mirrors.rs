@@ -15,8 +15,8 @@ pub(super) async fn order(ctx: &Context, order: MirrorOrder) -> Result<Vec<Strin
         MirrorAction::Create(_) => "created".to_owned(),
         MirrorAction::Alter(_) => "altered".to_owned(),
         MirrorAction::Delete => "deleted".to_owned(),
-        MirrorAction::DropDiverged(topics) => format!("drops the diverged records of {} topics", topics.len()),
-        other => format!("ordered: {other:?}"),
+        MirrorAction::DropDiverged(topics) => format!("drops diverged records from {} topics", topics.len()),
+        other => format!("received command {other:?}"),
     };
     let (mirror, taken) = (order.mirror.clone(), (desk(ctx, Operation::Alter)?.order)(order));
     let change =
@@ -39,7 +39,7 @@ pub(super) async fn report(ctx: &Context, _: MirrorsInquiry) -> Result<MirrorsRe
             sync.notices.retain(is_open);
             if let Some(hidden) = sync.stop_waits_for.as_mut().filter(|notice| !is_open(notice)) {
                 (hidden.topic, hidden.group) = (None, None);
-                hidden.text = "a topic or group that this client may not describe".into();
+                hidden.text = "a topic or group that this client is not authorized to describe".into();
             }
         }
     }
@@ -88,12 +88,15 @@ pub(super) async fn credentials(ctx: &Context, _: CredentialsInquiry) -> Result<
     ctx.require(Operation::ClusterAction, ResourceType::Cluster, CLUSTER_NAME)?;
     // Without an authorizer, anyone who can connect would get them.
     if ctx.services.config.load().broker().authorizer_class_name.is_empty() {
-        return Err(ApiError::new(ErrorCode::SecurityDisabled, "credentials leave only a cluster with an authorizer"));
+        return Err(ApiError::new(
+            ErrorCode::SecurityDisabled,
+            "credentials can only be exported if an authorizer is configured",
+        ));
     }
     Ok(credentials_of(&ctx.services.metadata.image()).collect())
 }
 
 fn desk(ctx: &Context, needed: Operation) -> Result<&MirrorDesk, ApiError> {
     ctx.require(needed, ResourceType::Cluster, CLUSTER_NAME)?;
-    ctx.services.mirrors.get().ok_or_else(|| ApiError::new(ErrorCode::BrokerNotAvailable, "the broker starts"))
+    ctx.services.mirrors.get().ok_or_else(|| ApiError::new(ErrorCode::BrokerNotAvailable, "the broker is starting"))
 }

@@ -77,7 +77,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         KeysInquiry::NAME => run(ctx, json, orders::keys).await,
         UpgradeInquiry::NAME => run(ctx, json, upgrade::report).await,
         SkipDamaged::NAME => run(ctx, json, damage::skip).await,
-        _ => Err(ApiError::new(ErrorCode::UnsupportedVersion, "the broker runs a release that does not keep them")),
+        _ => Err(ApiError::new(ErrorCode::UnsupportedVersion, "the broker's version does not support this request")),
     }
 }
 
@@ -88,7 +88,7 @@ pub(crate) fn handle(ctx: Context, body: Bytes) -> DispatchOutcome {
     let answering = async move {
         let answer = match split_question(&body).filter(|_| body.len() <= QUESTION_BYTES_MAX) {
             Some((name, json)) => timed(ctx.spent.as_deref(), Box::pin(route(&ctx, name, json))).await,
-            None => Err(ApiError::new(ErrorCode::InvalidRequest, "the question is malformed or too large")),
+            None => Err(ApiError::new(ErrorCode::InvalidRequest, "the request is malformed or too large")),
         };
         let (error_code, rest) = match answer {
             Ok(json) => (0, json),
@@ -112,12 +112,12 @@ async fn run<'a, I: Inquiry, F: Future<Output = Result<I::Answer, ApiError>>>(
     json: &[u8],
     handler: impl FnOnce(&'a Context, I) -> F,
 ) -> Result<Vec<u8>, ApiError> {
-    let unreadable = |why| ApiError::new(ErrorCode::InvalidRequest, format!("the question cannot be read: {why}"));
+    let unreadable = |why| ApiError::new(ErrorCode::InvalidRequest, format!("cannot parse the request: {why}"));
     let answer = handler(ctx, serde_json::from_slice(json).map_err(unreadable)?).await?;
     let json =
         serde_json::to_vec(&answer).map_err(|why| ApiError::new(ErrorCode::UnknownServerError, why.to_string()))?;
     if json.len() > ANSWER_BYTES_MAX {
-        let why = format!("the answer has {} bytes, and the limit is {ANSWER_BYTES_MAX}", json.len());
+        let why = format!("the response size of {} bytes exceeds the limit of {ANSWER_BYTES_MAX}", json.len());
         return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
     }
     Ok(json)

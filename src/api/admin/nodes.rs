@@ -14,7 +14,7 @@ pub(super) async fn status(ctx: &Context, asked: NodeStatusInquiry) -> Result<Op
         return Ok(None);
     }
     let report = ctx.services.node_reporter.get().and_then(|report| report(asked));
-    let not_running = || ApiError::new(ErrorCode::BrokerNotAvailable, "the broker starts or stops");
+    let not_running = || ApiError::new(ErrorCode::BrokerNotAvailable, "the broker is starting or shutting down");
     let mut report = report.ok_or_else(not_running)?.await;
     let cluster = &mut report.cluster;
     for troubled in [&mut cluster.offline, &mut cluster.under_min_isr, &mut cluster.under_replicated] {
@@ -22,12 +22,12 @@ pub(super) async fn status(ctx: &Context, asked: NodeStatusInquiry) -> Result<Op
     }
     let mut of_mirrors = report.own.conditions.iter_mut().filter(|it| it.name.starts_with("mirror_")).peekable();
     if of_mirrors.peek().is_some() && !may_describe_mirrored_topics(ctx) {
-        of_mirrors.for_each(|it| it.details = "the details need Describe on all mirrored topics".into());
+        of_mirrors.for_each(|it| it.details = "details require Describe permission on all mirrored topics".into());
     }
     let mut of_damage =
         report.own.conditions.iter_mut().filter(|it| NAMING_REPLICAS.contains(&it.name.as_str())).peekable();
     if of_damage.peek().is_some() && !may_describe_damaged_topics(ctx) {
-        of_damage.for_each(|it| it.details = "the details need Describe on all damaged topics".into());
+        of_damage.for_each(|it| it.details = "details require Describe permission on all damaged topics".into());
     }
     Ok(Some(report))
 }

@@ -36,7 +36,7 @@ pub(super) async fn give(ctx: &Context, order: GiveOrder) -> Result<u32, ApiErro
     let hashes: Option<Vec<u128>> = hashes.iter().map(|hash| from_hex(hash)).collect();
     let (salt, hashes) = from_hex(&salt).zip(hashes).ok_or_else(|| invalid("the salt or a hash is malformed"))?;
     if hashes.is_empty() == erases || hashes.len() > ORDER_KEYS_MAX {
-        return Err(invalid(format!("an erasure names 1 to {ORDER_KEYS_MAX} keys, and any other order none")));
+        return Err(invalid(format!("an erasure requires 1 to {ORDER_KEYS_MAX} keys; other jobs accept none")));
     }
     // An older leader would not report its log end, and the request would never reach the controller.
     check_features(&ctx.services.metadata, [&ERASURE])?;
@@ -48,7 +48,7 @@ pub(super) async fn give(ctx: &Context, order: GiveOrder) -> Result<u32, ApiErro
         };
         let (keys, topic) = (hashes.len(), topic.map_or(0, |topic| topic.id.0));
         let id = services.metadata.give_order(NewOrder { action, salt, topic, hashes, ends }).await?;
-        log.note(format_args!("order {id} given: {action:?}, topic {name:?}, {keys} record keys"));
+        log.note(format_args!("job {id} started: {action:?}, topic {name:?}, {keys} record keys"));
         Ok(id)
     });
     change.await
@@ -57,24 +57,22 @@ pub(super) async fn give(ctx: &Context, order: GiveOrder) -> Result<u32, ApiErro
 /// The topic of an order, if it has one and the order makes sense.
 fn topic_of(services: &Services, action: OrderAction, name: &str) -> Result<Option<Arc<Topic>>, ApiError> {
     if action != OrderAction::Erase && root_of(services).is_none() {
-        return Err(invalid("there are no keys to change: this broker has no ottla.encryption.root.key"));
+        return Err(invalid("encryption is not configured: ottla.encryption.root.key is not set on this broker"));
     }
     if matches!(action, OrderAction::RotateRoot | OrderAction::RetireDeleted) {
         return Ok(None);
     }
     let image = services.metadata.image();
-    let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("there is no topic {name:?}"));
+    let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("topic {name:?} does not exist"));
     let topic = image.topics.by_name(name).ok_or_else(unknown)?;
     if matches!(action, OrderAction::Erase | OrderAction::EraseAndRetire) && internal_topics::is_internal(name) {
-        return Err(invalid(format!(
-            "{name} holds the state of coordinators: delete the group or its offsets instead"
-        )));
+        return Err(invalid(format!("{name} stores coordinator state: delete the group or its offsets instead")));
     }
     if matches!(action, OrderAction::Erase | OrderAction::EraseAndRetire) && name == ORDER_ARCHIVE_TOPIC {
-        return Err(invalid(format!("{name} holds completed orders, which protect later restores")));
+        return Err(invalid(format!("{name} stores completed jobs, which are needed to restore data safely")));
     }
     if action != OrderAction::Erase && !is_encrypted(services, &image, name) {
-        return Err(invalid(format!("the topic {name} has no keys: set ottla.encrypt=true for it first")));
+        return Err(invalid(format!("topic {name} is not encrypted: set ottla.encrypt=true on it first")));
     }
     Ok(Some(topic.clone()))
 }
@@ -89,7 +87,7 @@ async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset,
     ends.sort_by_key(|end| end.epoch);
     let ends: BTreeMap<_, _> = ends.into_iter().map(|it| (it.partition, (it.end, it.epoch))).collect();
     let end_of = |index| {
-        let why = || format!("{}-{index} has no leader, so it is not known which records it has", topic.name);
+        let why = || format!("{}-{index} has no leader, so its end offset is unknown", topic.name);
         ends.get(&index).copied().ok_or_else(|| ApiError::new(ErrorCode::LeaderNotAvailable, why()))
     };
     (0..topic.partitions.len() as i32).map(end_of).collect()
@@ -116,7 +114,7 @@ pub(super) async fn list(ctx: &Context, asked: OrdersInquiry) -> Result<OrderLis
     let all = OrderPageInquiry { with_hashes: true, ..OrderPageInquiry::default() };
     let OrderPage { cluster_id, orders, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
     if next.is_some() && asked.id.is_none() {
-        let why = "there are too many orders for one response; use the `ottla` command of the broker's release";
+        let why = "too many jobs for one response; use an `ottla` CLI of the same version as the broker";
         return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
     }
     Ok(OrderList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders })

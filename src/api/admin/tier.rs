@@ -42,11 +42,13 @@ pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<Rebuild
     let standing = TierStanding::of(&image);
     if asked.starts && !matches!(standing, TierStanding::Rebuilding(_)) {
         if matches!(standing, TierStanding::Adopted(_)) {
-            return Err(invalid("this cluster has not claimed the bucket yet; `ottla status` says what it waits for"));
+            return Err(invalid("this cluster has not claimed the bucket yet; run `ottla status` to see why"));
         }
         check_features(metadata, [&TIER_INDEXES])?;
         if !image.tier.is_used() {
-            return Err(invalid("this cluster has never used the bucket; `ottla restore-cluster` restores a lost one"));
+            return Err(invalid(
+                "this cluster has never used the bucket; to restore a lost cluster, run `ottla restore-cluster`",
+            ));
         }
         check_rebuild_fits(&image, ctx.services.env.memory().shares().limit_bytes)?;
         let before = image.tier.owner;
@@ -54,7 +56,7 @@ pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<Rebuild
         let start = ctx.administer(move |services, log| async move {
             let standing = TierStanding::Rebuilding(standing.awaits_manifest());
             change_manifest(&services.metadata, ManifestChange::Standing { before, after, standing }).await?;
-            log.note(format_args!("rebuild of the tier's manifest started"));
+            log.note(format_args!("tier manifest rebuild started"));
             Ok::<_, ApiError>(())
         });
         start.await?;
@@ -71,11 +73,11 @@ fn check_rebuild_fits(image: &ClusterImage, memory_bytes: usize) -> Result<(), A
 }
 
 fn rebuild_obstacle(runs: u64, memory_bytes: u64) -> Option<String> {
-    let (needed, listed) = (2 * REBUILT_RUN_BYTES * runs, format!("the tier's indexes list {} runs", grouped(runs)));
+    let (needed, listed) = (2 * REBUILT_RUN_BYTES * runs, format!("the tier indexes list {} runs", grouped(runs)));
     if runs > REBUILT_RUNS_MAX {
         let most = grouped(REBUILT_RUNS_MAX);
         return Some(format!(
-            "{listed}, and a rebuild handles {most}. Restore the damaged objects, or delete old records"
+            "{listed}, but a rebuild supports at most {most}. Restore the damaged objects or delete old records"
         ));
     }
     (needed > memory_bytes).then(|| {

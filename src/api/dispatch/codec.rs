@@ -120,7 +120,7 @@ pub(crate) fn encode<A: IntoResponse>(to: ResponseTo, answer: A) -> Option<Respo
         Ok(response) => Some(response),
         Err(NotEncodable(reason)) => {
             let ResponseTo { api_key, version, .. } = to;
-            tracing::error!(api_key, version, "connection closed: response not encodable: {reason}");
+            tracing::error!(api_key, version, "connection closed: cannot encode the response: {reason}");
             None
         }
     }

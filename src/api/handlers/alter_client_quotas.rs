@@ -58,7 +58,7 @@ async fn alter(ctx: &Context, accepted: Vec<QuotaAlteration>, validate_only: boo
                 Some(value) => format!("{key}={value}"),
                 None => format!("{key} deleted"),
             };
-            log.note(format_args!("quotas of {entity} changed: {}", listed(changes.into_iter().map(change))));
+            log.note(format_args!("quotas changed for {entity}: {}", listed(changes.into_iter().map(change))));
         }
         Ok(outcomes)
     });

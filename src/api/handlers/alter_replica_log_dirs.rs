@@ -32,7 +32,7 @@ pub async fn handle(ctx: &Context, request: AlterReplicaLogDirsRequest) -> Reply
                 let asked =
                     ctx.services.partitions.log_dirs().move_replica((&name, index), hosted, &directory.path, &config);
                 let log = ctx.admin_log().unless(asked.is_err());
-                log.note(format_args!("{name}-{index} moves to directory {:?}", directory.path.as_str()));
+                log.note(format_args!("moving {name}-{index} to directory {:?}", directory.path.as_str()));
                 let code = asked.err().unwrap_or(ErrorCode::None);
                 outcomes.entry(topic.name.clone()).or_default().insert(index, code);
             }

@@ -34,7 +34,7 @@ pub async fn handle(
         let outcomes = services.metadata.alter_scram_credentials(alterations).await?;
         for (user, mechanism, verb) in changes {
             if let (Some(Ok(())), Some(mechanism)) = (outcomes.get(&user), ScramMechanism::from_code(mechanism)) {
-                log.note(format_args!("{} password of user {user:?} {verb}", mechanism.name()));
+                log.note(format_args!("{} credentials for user {user:?} {verb}", mechanism.name()));
             }
         }
         Ok(outcomes)

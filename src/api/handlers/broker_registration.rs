@@ -26,7 +26,7 @@ pub async fn handle(ctx: &Context, request: BrokerRegistrationRequest) -> Reply<
     Reply::Now(match outcome {
         Ok(epoch) => response.with_broker_epoch(epoch),
         Err(refused) => {
-            tracing::info!(broker = id, %refused, "broker registration refused");
+            tracing::info!(broker = id, %refused, "broker registration rejected");
             response.with_error_code(refused.code.code()).with_broker_epoch(-1)
         }
     })

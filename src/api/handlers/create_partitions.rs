@@ -33,7 +33,7 @@ pub async fn handle(ctx: &Context, request: CreatePartitionsRequest) -> Reply<Cr
             let outcomes = services.metadata.create_partitions(growths.clone(), validate_only, quota).await?;
             let log = log.unless(validate_only);
             for Growth { topic, count, .. } in made(growths, &outcomes) {
-                log.note(format_args!("topic {topic} grown to {count} partitions"));
+                log.note(format_args!("topic {topic} expanded to {count} partitions"));
             }
             Ok(outcomes)
         });

@@ -70,7 +70,7 @@ impl RecordDeletion<'_> {
             let (old_start, outcome) = (log_start(), partition.delete_records(before).await);
             // The records are gone from the leader even if the wait for the other replicas has failed.
             if let Some(start) = log_start().filter(|start| Some(*start) > old_start) {
-                log.note(format_args!("records of {name} deleted before offset {start}"));
+                log.note(format_args!("records deleted from {name} before offset {start}"));
             }
             outcome
         });

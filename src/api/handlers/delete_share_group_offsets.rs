@@ -33,7 +33,7 @@ pub async fn handle(ctx: &Context, request: DeleteShareGroupOffsetsRequest) -> R
         let deleted = outcomes.iter().filter(|(_, code)| !code.is_error());
         let deleted = listed(deleted.filter_map(|(id, _)| Some(&image.topics.by_id(*id)?.name)));
         let group = request.group_id.as_str();
-        log.unless(deleted.is_empty()).note(format_args!("offsets of share group {group:?} deleted: {deleted}"));
+        log.unless(deleted.is_empty()).note(format_args!("share group {group:?} offsets deleted: {deleted}"));
         let topics = request.topics.into_iter().map(|topic| {
             let id = id(&topic.topic_name);
             let outcome = id.and_then(|id| outcomes.get(&id).copied());

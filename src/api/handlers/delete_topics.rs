@@ -32,7 +32,8 @@ pub async fn handle(ctx: &Context, request: DeleteTopicsRequest) -> Reply<Delete
         !config.broker().ottla_registry_listener.is_empty() && *name == config.broker().ottla_registry_topic
     };
     for (id, name) in chosen.extract_if(.., is_registry) {
-        let why = "It holds the schemas, whose ids would be given again. Unset ottla.registry.listener first.";
+        let why = "This topic stores the registry's schemas, and deleting it would cause schema IDs to be reused. \
+                   Unset ottla.registry.listener first.";
         results.push(result(Some(&name), id, Some(&ApiError::new(ErrorCode::PolicyViolation, why))));
     }
     let mutations = ctx.mutations(STRICT_SINCE);

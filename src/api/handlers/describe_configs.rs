@@ -31,8 +31,9 @@ pub async fn handle(ctx: &Context, request: DescribeConfigsRequest) -> Reply<Des
     });
     let image = ctx.services.metadata.image();
     let excessive = request.resources.iter().map(|asked| settings_asked(&image, asked)).sum::<usize>() > SETTINGS_MAX;
-    let refusal =
-        unknown.or_else(|| excessive.then(|| invalid(format!("More than {SETTINGS_MAX} settings in one answer."))));
+    let refusal = unknown.or_else(|| {
+        excessive.then(|| invalid(format!("The response would contain more than {SETTINGS_MAX} settings.")))
+    });
     let results = request.resources.iter().map(|asked| {
         let result = DescribeConfigsResult::default()
             .with_resource_type(asked.resource_type)

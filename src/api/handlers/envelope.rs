@@ -39,7 +39,7 @@ pub async fn handle(ctx: &Context, request: EnvelopeRequest) -> Reply<EnvelopeRe
         })),
         Err(why) => {
             let (connection, peer) = (ctx.connection.id, ctx.connection.peer);
-            tracing::info!(connection, %peer, "forwarded request refused: {why}");
+            tracing::info!(connection, %peer, "forwarded request rejected: {why}");
             Reply::Now(refused(ErrorCode::InvalidRequest))
         }
     }

@@ -53,7 +53,7 @@ pub async fn handle(ctx: &Context, request: FindCoordinatorRequest) -> Reply<Fin
         let not_available = || ApiError::new(ErrorCode::CoordinatorNotAvailable, "The coordinator is not available.");
         response(version, keys, |key| match exists {
             _ if key_type == SHARE && SharePartitionKey::parse(key).is_none() => {
-                Err(ApiError::new(ErrorCode::InvalidRequest, "The key is not of the form group:topicId:partition."))
+                Err(ApiError::new(ErrorCode::InvalidRequest, "Invalid key: expected groupId:topicId:partition."))
             }
             Ok(()) => coordinator(&image, &listener, topic, key).ok_or_else(not_available),
             Err(_) => Err(not_available()),

@@ -86,7 +86,7 @@ fn reset(ctx: &Context, commit: CommitOffsets) -> BoxFuture<'static, Result<Vec<
         let codes = outcomes.iter().flat_map(|topic| &topic.partitions);
         let set = listed(offsets.iter().zip(codes).filter(|(_, (_, code))| !code.is_error()).map(|(offset, _)| offset));
         if !set.is_empty() {
-            log.note(format_args!("offsets of group {group:?} set from outside the group: {set}"));
+            log.note(format_args!("group {group:?} offsets set by a non-member: {set}"));
             *connection.sets_offsets_of.lock() = Some(group);
         }
         Ok(outcomes)

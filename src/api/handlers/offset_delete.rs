@@ -32,7 +32,7 @@ pub async fn handle(ctx: &Context, request: OffsetDeleteRequest) -> Reply<Offset
             partitions.iter().filter(|(_, code)| !code.is_error()).map(move |(index, _)| format!("{topic}-{index}"))
         });
         let deleted = listed(deleted);
-        log.unless(deleted.is_empty()).note(format_args!("offsets of group {group:?} deleted: {deleted}"));
+        log.unless(deleted.is_empty()).note(format_args!("group {group:?} offsets deleted: {deleted}"));
         Ok::<_, ErrorCode>(outcomes)
     });
     Reply::Later(Box::pin(async move {

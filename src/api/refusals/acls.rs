@@ -64,9 +64,9 @@ impl DeniedClient<'_> {
         refusals.note(key, self.limit, || {
             let principal = &self.requester.principal;
             let reason =
-                format!("No ACL allows {principal} the operation Write on any topic, so it gets no producer id");
+                format!("No ACL grants {principal} Write permission on any topic, so it cannot get a producer ID");
             let Some(topic) = refusals.denied_topic(&key) else { return reason.into() };
-            let remedy = self.advise(WRITE, &topic, |denial| denial.remedy("To let it produce", Operation::Write));
+            let remedy = self.advise(WRITE, &topic, |denial| denial.remedy("To allow producing", Operation::Write));
             let denied = Some((self.requester.clone(), WRITE, topic));
             RefusalGrounds { reason, remedies: remedy.into_iter().collect(), denied, is_by_id: false }
         });

@@ -77,19 +77,18 @@ fn too_large(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &Ap
     let (name, Some(header)) = (&topic.name, sent.header) else { return invalid(topic, partition, sent, refused) };
     if usize::try_from(limit).is_ok_and(|limit| header.size_bytes() <= limit) {
         let (bytes, why) = (grouped(sent.bytes as u64), refused.message.trim_end_matches('.'));
-        let reason =
-            format!("A batch of {bytes} bytes for {name} is too large once it is decoded or recompressed: {why}");
+        let reason = format!("A batch of {bytes} bytes for {name} is too large after decoding or recompression: {why}");
         return reason.into();
     }
     let reason = format!(
-        "A batch of {} bytes with {} is too large for the topic {name}, whose {setting} is {}",
+        "A batch of {} bytes with {} is too large for topic {name}, where {setting} is {}",
         grouped(header.size_bytes() as u64),
         counted(header.records_count, "record"),
         grouped(limit)
     );
     let enough = header.size_bytes().next_power_of_two().min(i32::MAX as usize);
     let remedy = flag("--topic", name).map(|topic| RefusalRemedy {
-        purpose: "To accept such batches".into(),
+        purpose: "To accept batches of this size".into(),
         commands: vec![format!("ottla configs set {topic} {setting}={enough}")],
     });
     RefusalGrounds { remedies: remedy.into_iter().collect(), ..reason.into() }
@@ -100,15 +99,14 @@ fn too_few_replicas(topic: &Topic, partition: &Partition, sent: SentBatch, _: &A
     let counts = topic.partition(sent.partition).map(|it| (it.isr.len(), it.replicas.len()));
     let reason = match counts {
         Some((in_sync, all)) if in_sync < usize::try_from(wanted).unwrap_or(0).min(all) => {
-            format!("Only {in_sync} of the {all} replicas of {name} are in sync, and min.insync.replicas is {wanted}")
+            format!("Only {in_sync} of {all} replicas of {name} are in sync, but min.insync.replicas is {wanted}")
         }
         _ => format!(
-            "The broker could not take a batch for {name} yet: too few replicas were in sync for a moment, or the \
-             coordinator of its transaction or the schema registry was not ready"
+            "The broker temporarily rejected a batch for {name}: too few replicas were in sync, or the transaction \
+             coordinator or the schema registry was not ready"
         ),
     };
-    let remedy =
-        RefusalRemedy { purpose: "To see which nodes are missing".into(), commands: vec!["ottla status".into()] };
+    let remedy = RefusalRemedy { purpose: "To see which nodes are down".into(), commands: vec!["ottla status".into()] };
     RefusalGrounds { remedies: vec![remedy], ..reason.into() }
 }
 
@@ -120,15 +118,17 @@ fn out_of_turn(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &
     let known = producers.into_iter().flatten().find(|producer| producer.id == id);
     let name = format!("{}-{}", topic.name, sent.partition);
     if refused.code == ErrorCode::InvalidProducerEpoch {
-        let newer = known.filter(|known| known.epoch > epoch).map(|known| format!(", which has seen {}", known.epoch));
+        let newer = known
+            .filter(|known| known.epoch > epoch)
+            .map(|known| format!(", which has already seen epoch {}", known.epoch));
         let (why, newer) = (reason_of(refused.code).map_or("", |(_, why)| why), newer.unwrap_or_default());
-        return format!("Producer {id} sent the epoch {epoch} to {name}{newer}. {why}").into();
+        return format!("Producer {id} sent epoch {epoch} to {name}{newer}. {why}").into();
     }
     let expected = known.map(|known| if known.epoch == epoch { known.last_sequence.wrapping_add(1).max(0) } else { 0 });
-    let expected = expected.map_or("another".into(), |expected| expected.to_string());
+    let expected = expected.map_or("a different one".into(), |expected| expected.to_string());
     format!(
-        "Producer {id} sent the sequence number {base_sequence} to {name}, which expected {expected}: an earlier batch \
-         was refused or lost"
+        "Producer {id} sent sequence number {base_sequence} to {name}, which expected {expected}: an earlier batch was \
+         rejected or lost"
     )
     .into()
 }
@@ -137,9 +137,11 @@ fn invalid(topic: &Topic, _: &Partition, sent: SentBatch, refused: &AppendRefuse
     let of_record = refused.records.iter().find_map(|(_, message)| message.as_deref());
     let why = match refused.code {
         ErrorCode::InvalidRequiredAcks => "acks must be 0, 1 or -1",
-        ErrorCode::UnsupportedCompressionType => "its codec is unknown, or needs a newer version of Produce",
-        ErrorCode::TransactionalIdAuthorizationFailed => "it is transactional, and its request has no transactional id",
-        ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable => "it is not part of its producer's transaction",
+        ErrorCode::UnsupportedCompressionType => "its compression type is unknown or requires a newer Produce version",
+        ErrorCode::TransactionalIdAuthorizationFailed => "it is transactional, but the request has no transactional ID",
+        ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable => {
+            "it is not part of the producer's current transaction"
+        }
         code => of_record.or(reason_of(code).map(|(_, why)| why)).unwrap_or(&refused.message),
     };
     let why = if why.is_empty() { "it is malformed" } else { why.trim_end_matches('.') };

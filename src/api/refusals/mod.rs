@@ -39,14 +39,15 @@ impl Connection {
         let [bytes, most] = [grouped(size), grouped(bytes_max as u64)];
         let (error, reason) = match size.to_be_bytes() {
             [0x16, 3, ..] => {
-                ("WRONG_PROTOCOL", format!("The client speaks TLS to the listener {}, which has none", self.listener))
+                ("WRONG_PROTOCOL", format!("The client uses TLS, but listener {} does not", self.listener))
             }
-            _ if size < 0 || size.to_be_bytes().iter().all(|byte| byte.is_ascii_uppercase() || *byte == b' ') => (
-                "WRONG_PROTOCOL",
-                format!("The client does not speak Kafka's protocol to the listener {}", self.listener),
-            ),
+            _ if size < 0 || size.to_be_bytes().iter().all(|byte| byte.is_ascii_uppercase() || *byte == b' ') => {
+                ("WRONG_PROTOCOL", format!("The client is not using the Kafka protocol on listener {}", self.listener))
+            }
             // Before the login, the size may be the beginning of a password.
-            _ if !is_open => ("REQUEST_TOO_LARGE", format!("A request before the login has more than {most} bytes")),
+            _ if !is_open => {
+                ("REQUEST_TOO_LARGE", format!("A request sent before authentication exceeds {most} bytes"))
+            }
             _ => (
                 "REQUEST_TOO_LARGE",
                 format!("A request of {bytes} bytes is too large: socket.request.max.bytes is {most}"),
@@ -85,7 +86,7 @@ impl Services {
         let key = connection.refusal(client_id, api.map_or(NO_API, |api| api.name), error.name());
         let explain = || match unserved {
             Some(unserved) => unserved.grounds(),
-            None => format!("The broker could not read a request, and closed the connection: {why}").into(),
+            None => format!("The broker could not parse a request and closed the connection: {why}").into(),
         };
         self.refusals.note(RefusalKey { principal: Some(&connection.principal()), ..key }, None, explain);
     }
@@ -94,12 +95,14 @@ impl Services {
     pub(crate) fn note_failed_login(&self, key: RefusalKey<'_>, user: Option<&str>, why: &str) {
         let is_mismatch = MISMATCHES.iter().any(|words| why.contains(words));
         let explain = || match user {
-            Some(user) if is_mismatch => format!("The login as {user} failed: the password is wrong"),
-            None if is_mismatch => "The login failed: the mechanism has no user or token of that name, or the token's \
-                                    password is wrong"
-                .into(),
-            Some(user) => format!("The login as {user} failed: {why}"),
-            None => format!("The login failed: {why}"),
+            Some(user) if is_mismatch => format!("Authentication failed for user {user}: wrong password"),
+            None if is_mismatch => {
+                "Authentication failed: the user or token does not exist for this SASL mechanism, or the token's \
+                 password is wrong"
+                    .into()
+            }
+            Some(user) => format!("Authentication failed for user {user}: {why}"),
+            None => format!("Authentication failed: {why}"),
         };
         let resource = user.map(|user| (ResourceType::User, user));
         self.refusals.note(RefusalKey { resource, ..key }, None, || explain().into());
@@ -166,7 +169,7 @@ impl Context {
             (api.authorizes)(&access.unaudited(), body);
         }
         if codes.contains(&ErrorCode::DelegationTokenAuthorizationFailed) {
-            let reason = "No ACL allows the client the operation CreateTokens on the user that is to own the token";
+            let reason = "No ACL grants the client CreateTokens permission on the user who would own the token";
             self.note_refusal(None, ErrorCode::DelegationTokenAuthorizationFailed.name(), || reason.to_owned().into());
         }
         codes.into_iter().for_each(|code| self.note_error(code));
@@ -183,13 +186,13 @@ impl Context {
             return;
         };
         self.note_refusal(None, "THROTTLED", || {
-            let parts = [("user", "--user", &account.user), ("client id", "--client-id", &account.client)];
+            let parts = [("user", "--user", &account.user), ("client ID", "--client-id", &account.client)];
             let parts = || parts.iter().filter(|(_, _, name)| !name.is_empty());
-            let whose: Vec<String> = parts().map(|(noun, _, name)| format!("the {noun} {name}")).collect();
+            let whose: Vec<String> = parts().map(|(noun, _, name)| format!("{noun} {name}")).collect();
             let shown = if bound.fract() == 0.0 { grouped(bound as i64) } else { bound.to_string() };
             let reason = format!(
-                "The quota {key} of {} is {shown} on each broker. The client exceeded it, and had to wait {}",
-                if whose.is_empty() { "clients without an id".into() } else { whose.join(" with ") },
+                "The {key} quota for {} is {shown} per broker. The client exceeded it and was throttled for {}",
+                if whose.is_empty() { "clients without a client ID".into() } else { whose.join(" with ") },
                 time_span(i64::try_from(wait_ms).unwrap_or(i64::MAX))
             );
             let flags: Option<Vec<String>> = parts().map(|(_, option, name)| flag(option, name)).collect();
@@ -208,41 +211,37 @@ fn reason_of(code: ErrorCode) -> Option<(Option<ResourceType>, &'static str)> {
     Some(match code {
         ErrorCode::ProducerFenced | ErrorCode::InvalidProducerEpoch => (
             transaction,
-            "The producer is fenced: another one has started with its transactional id, or its transaction took longer \
-             than its transaction.timeout.ms",
+            "The producer was fenced: another producer started with the same transactional ID, or the transaction \
+             exceeded transaction.timeout.ms",
         ),
         ErrorCode::InvalidProducerIdMapping => (
             transaction,
-            "The producer id does not belong to the transactional id, which may have expired \
+            "The producer ID does not match the transactional ID, which may have expired \
              (transactional.id.expiration.ms)",
         ),
-        ErrorCode::InvalidTxnState => (transaction, "The request does not fit the state of the producer's transaction"),
+        ErrorCode::InvalidTxnState => (transaction, "The request is not valid in the current transaction state"),
         ErrorCode::InvalidTransactionTimeout => (
             transaction,
-            "The producer's transaction.timeout.ms is not between 1 and the broker's transaction.max.timeout.ms",
+            "The producer's transaction.timeout.ms must be between 1 and the broker's transaction.max.timeout.ms",
         ),
         ErrorCode::FencedInstanceId | ErrorCode::UnreleasedInstanceId => {
             (group, "Another member of the group has the same group.instance.id")
         }
-        ErrorCode::GroupMaxSizeReached => (group, "The group has as many members as the broker allows"),
+        ErrorCode::GroupMaxSizeReached => (group, "The group has reached the maximum size that the broker allows"),
         ErrorCode::InconsistentGroupProtocol => {
             (group, "The member has no protocol or partition.assignment.strategy in common with the group")
         }
         ErrorCode::InvalidSessionTimeout => (
             group,
-            "The member's session.timeout.ms is not between the broker's group.min.session.timeout.ms and \
+            "The member's session.timeout.ms must be between the broker's group.min.session.timeout.ms and \
              group.max.session.timeout.ms",
         ),
-        ErrorCode::UnsupportedAssignor => (group, "The broker does not have the member's group.remote.assignor"),
-        ErrorCode::OffsetMetadataTooLarge => {
-            (group, "The metadata of a committed offset is larger than offset.metadata.max.bytes")
-        }
+        ErrorCode::UnsupportedAssignor => (group, "The broker does not support the member's group.remote.assignor"),
+        ErrorCode::OffsetMetadataTooLarge => (group, "The offset commit metadata exceeds offset.metadata.max.bytes"),
         ErrorCode::IllegalSaslState => {
-            (None, "The client begins a SASL login where none is due: the listener may have no SASL")
+            (None, "The client sent an unexpected SASL request: the listener might not use SASL")
         }
-        ErrorCode::UnsupportedVersion => {
-            (None, "The request needs a feature that this cluster does not have switched on")
-        }
+        ErrorCode::UnsupportedVersion => (None, "The request requires a feature that is not enabled on this cluster"),
         _ => return None,
     })
 }

@@ -10,7 +10,7 @@ use ottla_broker::facts::refusals::RefusalGrounds;
 
 /// The reason for a version of which [`is_for_zookeeper`] holds.
 pub(super) const FOR_ZOOKEEPER: &str =
-    "Version 0 keeps offsets in ZooKeeper, and no setting serves that: the client must keep its offsets in Kafka";
+    "Version 0 stores offsets in ZooKeeper and is not supported: configure the client to store offsets in Kafka";
 
 /// A version of an API that the broker does not serve.
 #[derive(Clone, Copy)]
@@ -38,12 +38,12 @@ impl UnservedVersion {
     pub fn cure(self) -> Option<String> {
         let has_records = [ProduceRequest::KEY, FetchRequest::KEY].contains(&self.api.key);
         if self.is_served_by_setting() {
-            Some(format!("{OLD_VERSIONS}=true serves this version"))
+            Some(format!("Set {OLD_VERSIONS}=true to enable this version"))
         } else if is_for_zookeeper(self.api.key, self.version) {
             Some(FOR_ZOOKEEPER.to_owned())
         } else if has_records && (0..self.served_min).contains(&self.version) {
             Some(
-                "No setting serves its format of records: the client must speak that of Kafka 0.11 or later".to_owned(),
+                "Its message format is not supported: the client must use the format of Kafka 0.11 or later".to_owned(),
             )
         } else {
             None
@@ -53,13 +53,13 @@ impl UnservedVersion {
     pub fn grounds(self) -> RefusalGrounds {
         let UnservedVersion { api: Api { name, versions, .. }, version, served_min } = self;
         let reason = format!(
-            "The client sent {name} in version {version}, and the broker serves versions {served_min} to {}, so it \
+            "The client sent {name} version {version}, but the broker supports versions {served_min} to {}, so it \
              closed the connection{}",
             versions.end(),
             self.cure().map_or(String::new(), |cure| format!(". {cure}"))
         );
         let remedy = self.is_served_by_setting().then(|| RefusalRemedy {
-            purpose: "To serve the versions of Kafka 3.9".into(),
+            purpose: "To enable the request versions that Kafka 3.9 supports".into(),
             commands: vec![format!("ottla configs set --cluster {OLD_VERSIONS}=true")],
         });
         RefusalGrounds { remedies: remedy.into_iter().collect(), ..reason.into() }

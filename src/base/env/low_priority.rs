@@ -27,7 +27,7 @@ thread_local! {
 /// As [`Env::spawn`], on low-priority threads. The blocking work of the task has the same priority.
 pub fn spawn_low_priority<T: Send + 'static>(env: &Env, task: BoxFuture<'static, T>) -> JoinHandle<T> {
     let started = || {
-        let failed = |error: &io::Error| tracing::warn!(%error, "HTTP requests run at normal priority");
+        let failed = |error: &io::Error| tracing::warn!(%error, "cannot lower the priority of HTTP threads");
         start(env).inspect_err(failed).ok()
     };
     match (!env.0.simulated).then(|| env.0.low_priority.get_or_init(started)) {

@@ -13,8 +13,8 @@ use tokio::net::{TcpListener, TcpSocket};
 pub fn canonical_host_name() -> io::Result<String> {
     let host_name = dns_lookup::get_hostname()?;
     let address = addresses_of(&host_name)
-        .and_then(|addresses| addresses.first().copied().ok_or_else(|| io::Error::other("it has no address")))
-        .map_err(|why| io::Error::new(why.kind(), format!("the host name {host_name} does not resolve: {why}")))?;
+        .and_then(|addresses| addresses.first().copied().ok_or_else(|| io::Error::other("no addresses found")))
+        .map_err(|why| io::Error::new(why.kind(), format!("cannot resolve host name {host_name}: {why}")))?;
     let name = dns_lookup::lookup_addr(&address).ok();
     // Clients could not use a name that resolves to another address.
     let name = name.filter(|name| addresses_of(name).is_ok_and(|addresses| addresses.contains(&address)));

@@ -67,7 +67,7 @@ pub async fn vital_failure(env: &Env) -> String {
 
 fn describe(name: &str, panic: &(dyn Any + Send)) -> String {
     let message = panic.downcast_ref::<&str>().copied().or(panic.downcast_ref::<String>().map(String::as_str));
-    format!("the background task \"{name}\" failed: {}", message.unwrap_or("unknown panic"))
+    format!("background task \"{name}\" failed: {}", message.unwrap_or("unknown panic"))
 }
 
 #[cfg(test)]
@@ -83,6 +83,6 @@ mod tests {
         assert_eq!(vital_failure(&env).now_or_never(), None, "a task may return");
         spawn_vital(&env, "retention", async { panic!("offset {}", 7) }).await.unwrap();
         assert!(run_vital(&env, "writer", || panic!("later")).unwrap_err().contains("\"writer\" failed: later"));
-        assert_eq!(vital_failure(&env).await, "the background task \"retention\" failed: offset 7");
+        assert_eq!(vital_failure(&env).await, "background task \"retention\" failed: offset 7");
     }
 }

@@ -9,7 +9,7 @@ pub(super) fn explained(entry: &GroupRebalance) -> Rebalance {
     let others = entry.triggers.iter().filter(|trigger| !std::ptr::eq(*trigger, headline));
     let mut also: Vec<String> = others.map(RebalanceTrigger::sentence).collect();
     if entry.triggers_left_out > 0 {
-        also.push(format!("The broker did not keep {}.", counted(entry.triggers_left_out, "further event")));
+        also.push(format!("{} not recorded.", counted(entry.triggers_left_out, "more event")));
     }
     Rebalance {
         at_ms: entry.began_ms,

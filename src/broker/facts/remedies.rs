@@ -34,21 +34,21 @@ impl AclDenial<'_> {
         let resource = resource_text(self.resource_type, PatternType::Literal, self.name);
         let Some(Acl { pattern, rule }) = self.denials(&[operation]).into_iter().next() else {
             let note = match operation {
-                Operation::ClusterAction => ". Only brokers should have this right",
+                Operation::ClusterAction => ". Only brokers should have this permission",
                 Operation::Create if self.requester.request == "Metadata" => {
-                    ". The topic does not exist, and the client asks to have it created"
+                    ". The topic does not exist, and the client requested automatic topic creation"
                 }
                 _ if self.closing_acls.is_some_and(|count| count > 0) => {
-                    ". Other ACLs are about it, so allow.everyone.if.no.acl.found does not hold"
+                    ". The resource has other ACLs, so allow.everyone.if.no.acl.found does not apply"
                 }
                 _ => "",
             };
-            return format!("No ACL allows {principal} the operation {operation:?} on {resource}{note}");
+            return format!("No ACL grants {principal} {operation:?} permission on {resource}{note}");
         };
         let from = if rule.host == WILDCARD { String::new() } else { format!(" from {}", rule.host) };
         let covered = resource_text(pattern.resource_type, pattern.pattern_type, &pattern.name);
         format!(
-            "An ACL denies {principal} the operation {operation:?} on {resource}: DENY {:?} on {covered} for {}{from}",
+            "An ACL denies {principal} {operation:?} permission on {resource}: DENY {:?} on {covered} for {}{from}",
             rule.operation, rule.principal
         )
     }
@@ -74,8 +74,8 @@ impl AclDenial<'_> {
 
     /// What the client may have wanted. The default ids of Java's clients tell their kind.
     fn intents(&self) -> Vec<(&'static str, Operation)> {
-        const PRODUCE: (&str, Operation) = ("To let it produce", Operation::Write);
-        const CONSUME: (&str, Operation) = ("To let it consume", Operation::Read);
+        const PRODUCE: (&str, Operation) = ("To allow producing", Operation::Write);
+        const CONSUME: (&str, Operation) = ("To allow consuming", Operation::Read);
         let is = |kind: &str| self.client_id.contains(kind);
         let only_looks = self.client_id.starts_with("adminclient-") || self.client_id == "ottla-console";
         match (self.requester.request, self.operation, self.resource_type) {
@@ -86,12 +86,12 @@ impl AclDenial<'_> {
                 _ => vec![PRODUCE, CONSUME],
             },
             ("FindCoordinator", _, ResourceType::Group) if !only_looks => {
-                vec![("To let it consume in this group", Operation::Read)]
+                vec![("To allow consuming in this group", Operation::Read)]
             }
             ("FindCoordinator", _, ResourceType::TransactionalId) if !only_looks => {
-                vec![("To let it run transactions", Operation::Write)]
+                vec![("To allow transactions", Operation::Write)]
             }
-            _ => vec![("To allow it", self.operation)],
+            _ => vec![("To allow this operation", self.operation)],
         }
     }
 
@@ -152,8 +152,8 @@ fn resource_text(resource_type: ResourceType, pattern_type: PatternType, name: &
     let (noun, name) = (resource_type.name().to_lowercase().replace('_', " "), clipped(name, NAME_BYTES_MAX));
     match pattern_type {
         _ if resource_type == ResourceType::Cluster => "the cluster".into(),
-        PatternType::Prefixed => format!("every {noun} that begins with {name}"),
-        PatternType::Literal => format!("the {noun} {name}"),
+        PatternType::Prefixed => format!("every {noun} with prefix {name}"),
+        PatternType::Literal => format!("{noun} {name}"),
     }
 }
 
@@ -192,7 +192,7 @@ mod tests {
 
     #[test]
     fn the_advice_is_for_what_the_client_wants_next() {
-        let reason = "No ACL allows User:a the operation Describe on the topic orders";
+        let reason = "No ACL grants User:a Describe permission on topic orders";
         assert_eq!(advice(("a", "producer-1"), "orders", &[], None), [reason, ADD]);
         assert_eq!(advice(("a", "rdkafka"), "orders", &[], None), [reason, ADD, &ADD.replace("write", "read")]);
         assert_eq!(advice(("a", "adminclient-1"), "orders", &[], None), [reason, &ADD.replace("write", "describe")]);
@@ -201,8 +201,8 @@ mod tests {
     #[test]
     fn a_denial_is_removed_and_a_right_added_only_if_it_is_missing() {
         let (deny, allow) = (acl(Permission::Deny, Operation::All), acl(Permission::Allow, Operation::Write));
-        let reason = "An ACL denies User:a the operation Describe on the topic orders: \
-                      DENY All on every topic that begins with o for Role:r from 10.0.0.0/8";
+        let reason = "An ACL denies User:a Describe permission on topic orders: \
+                      DENY All on every topic with prefix o for Role:r from 10.0.0.0/8";
         let (producer, both) = (("a", "producer-1"), [deny, allow]);
         assert_eq!(advice(producer, "orders", &both, None), [reason, REMOVE]);
         assert_eq!(advice(producer, "orders", &both[..1], None), [reason, REMOVE, ADD]);

@@ -130,7 +130,7 @@ impl Quotas {
                 match of_task.env.net().resolve(&name).await {
                     Ok(found) => of_task.add_addresses(&quotas, &found, rate),
                     Err(failure) => {
-                        let why = "cannot resolve the host name of a client quota, the quota has no effect";
+                        let why = "cannot resolve the host name in a client quota, so the quota has no effect";
                         tracing::warn!(name, %failure, "{why}");
                     }
                 }

@@ -107,7 +107,7 @@ impl DeadLetterWriter {
         };
         if let Err(why) = copied {
             let records: i64 = letters.iter().map(|letters| letters.last - letters.first + 1).sum();
-            tracing::warn!(share_partition = %hosted.key, topic = name, records, why, "dead letters are not copied");
+            tracing::warn!(share_partition = %hosted.key, topic = name, records, why, "dead-letter write failed");
         }
     }
 
@@ -121,8 +121,8 @@ impl DeadLetterWriter {
         tracing::warn!(
             share_partition = %hosted.key,
             topic = to.name,
-            "dead letters omit key and value, because the source topic is encrypted and the dead-letter topic is not: \
-             set ottla.encrypt=true on it"
+            "dead-letter records omit the key and value because the source topic is encrypted: set ottla.encrypt=true \
+             on the dead-letter topic"
         );
         false
     }
@@ -132,19 +132,21 @@ impl DeadLetterWriter {
         let config = self.config.load();
         let prefix = &config.broker().errors_deadletterqueue_topic_name_prefix;
         if name.starts_with("__") || !name.starts_with(&**prefix) {
-            return Err(format!("{NAME} must begin with {prefix:?} (errors.deadletterqueue.topic.name.prefix)"));
+            return Err(format!("{NAME} must start with {prefix:?} (errors.deadletterqueue.topic.name.prefix)"));
         }
         if self.metadata.image().topics.by_name(name).is_none() {
             if !config.broker().errors_deadletterqueue_auto_create_topics_enable {
-                return Err("it does not exist, and errors.deadletterqueue.auto.create.topics.enable is false".into());
+                return Err(
+                    "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false".into()
+                );
             }
             self.create_dead_letter_topic(name, source).await;
         }
         let image = self.metadata.image();
-        let topic = image.topics.by_name(name).ok_or("it could not be created")?;
+        let topic = image.topics.by_name(name).ok_or("the topic could not be created")?;
         let settings = config.topic(&image.settings.of(ResourceKind::Topic, name));
         if !settings.errors_deadletterqueue_group_enable {
-            return Err("its setting errors.deadletterqueue.group.enable is false".into());
+            return Err("errors.deadletterqueue.group.enable is false for the topic".into());
         }
         let message_bytes_max = usize::try_from(settings.max_message_bytes).unwrap_or(0);
         let is_encrypted = stores_encryption(&image, name);
@@ -175,7 +177,7 @@ impl DeadLetterWriter {
         };
         match self.topics.create(vec![topic], MutationQuota::default()).await.and_then(|mut results| results.remove(0))
         {
-            Ok(_) => tracing::info!(topic = name, "this broker has created a dead-letter topic"),
+            Ok(_) => tracing::info!(topic = name, "dead-letter topic created"),
             Err(refused) => tracing::warn!(topic = name, %refused, "cannot create a dead-letter topic"),
         }
     }

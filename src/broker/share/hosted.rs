@@ -283,7 +283,7 @@ impl HostedSharePartition {
             }
             state.fetches.wake();
             if let Err(code) = outcome {
-                tracing::info!(share_partition = %self.key, %code, "cannot write the state of a share partition");
+                tracing::info!(share_partition = %self.key, %code, "cannot write share partition state");
                 if is_lost(code) {
                     state.close(ErrorCode::NotLeaderOrFollower);
                 }

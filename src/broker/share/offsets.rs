@@ -159,7 +159,7 @@ impl ShareOffsets {
         };
         if let Err(code) = self.groups.send(&group, changed).await {
             // A heartbeat to the next coordinator asks for the partitions again.
-            tracing::debug!(group = &*group, %code, "the coordinator of a share group has changed");
+            tracing::debug!(group = &*group, %code, "share group coordinator changed");
         }
         answers
     }

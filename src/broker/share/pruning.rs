@@ -28,7 +28,7 @@ impl SharePersister {
                 let Ok(first) = asked.await else { continue };
                 let is_new = partition.offsets().is_ok_and(|offsets| offsets.log_start < first);
                 if is_new && let Err(code) = partition.delete_records(first).await {
-                    tracing::warn!(partition = ?partition, first, %code, "cannot prune the state of share groups");
+                    tracing::warn!(partition = ?partition, first, %code, "cannot prune share group state");
                 }
             }
         }

@@ -154,9 +154,9 @@ impl Telemetry {
 }
 
 fn read(codec: i8, payload: &Bytes) -> Result<Vec<otlp::Point>, &'static str> {
-    let codec = Codec::from_id(codec.into()).ok_or("no such codec")?;
-    let decoded = decompress(codec, payload, DECODED_BYTES_MAX).map_err(|_| "cannot be decompressed")?;
-    otlp::read(decoded).ok_or("no metrics in protobuf")
+    let codec = Codec::from_id(codec.into()).ok_or("unknown compression type")?;
+    let decoded = decompress(codec, payload, DECODED_BYTES_MAX).map_err(|_| "decompression failed")?;
+    otlp::read(decoded).ok_or("invalid OTLP protobuf payload")
 }
 
 /// Keeps a client instance known while its connection is open; the connection drops it at its end.

@@ -110,7 +110,11 @@ impl TransactionManager {
             if left.is_empty() {
                 break;
             }
-            tracing::debug!(transactional_id = &*id, ?left, "partitions without a marker, trying again");
+            tracing::debug!(
+                transactional_id = &*id,
+                ?left,
+                "transaction markers not written to all partitions, retrying"
+            );
             backoff.wait().await;
         }
         loop {

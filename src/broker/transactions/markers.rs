@@ -36,7 +36,7 @@ impl TransactionManager {
         let answer = match self.leaders.send(Destination::Node(leader), VERSION, &request(marker, topics)).await {
             Ok(answer) => answer,
             Err(why) => {
-                tracing::debug!(%why, "cannot send markers of a transaction");
+                tracing::debug!(%why, "cannot send transaction markers");
                 return vec![why.code(); count];
             }
         };

@@ -165,7 +165,7 @@ impl TransactionManager {
         let request = AddPartitionsToTxnRequest::default().with_transactions(vec![transaction]);
         let answer = self.coordinators.send(Destination::Node(broker), VERSION, &request).await;
         let answer = answer.map_err(|why| {
-            tracing::debug!(%why, "cannot ask the coordinator of a transaction");
+            tracing::debug!(%why, "request to the transaction coordinator failed");
             match why {
                 ClientError::Unavailable { .. } => ErrorCode::CoordinatorNotAvailable,
                 _ => ErrorCode::NetworkException,

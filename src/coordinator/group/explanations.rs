@@ -6,10 +6,11 @@
 use super::causes::{RebalanceCause, RebalanceTrigger};
 use ottla_base::phrases::{printable, time_span};
 
-const POLL_MORE_OFTEN: &str = "Call poll() more often: process fewer records between two calls (max.poll.records in \
-    Java), move slow work to another thread, or raise max.poll.interval.ms.";
-const POLL_OR_UNSUBSCRIBE: &str = "Look for \"max.poll.interval.ms\" in the consumer's log; unsubscribe() looks the \
-    same to the broker. If it is there, process fewer records between two calls of poll(), or raise the setting.";
+const POLL_MORE_OFTEN: &str = "Call poll() more often: process fewer records per call (max.poll.records in Java), move \
+                               slow work to another thread, or raise max.poll.interval.ms.";
+const POLL_OR_UNSUBSCRIBE: &str = "Search the consumer's log for \"max.poll.interval.ms\", because the broker cannot \
+                                   distinguish this from unsubscribe(). If you find it, process fewer records per \
+                                   poll() call or raise the setting.";
 
 impl RebalanceTrigger {
     /// The cause as a word for programs and for the log.
@@ -43,36 +44,44 @@ impl RebalanceTrigger {
         let (who, session) = (self.subject(), time_span(self.session_timeout_ms.into()));
         let timeout = time_span(self.rebalance_timeout_ms.into());
         let saying = self.reason.as_deref().map_or_else(String::new, |reason| format!(": \"{}\"", printable(reason)));
-        let removed = |what: &str| format!("{who} was removed, because it {what}.");
+        let removed = |what: &str| format!("{who} was removed because it {what}.");
         match self.cause {
             _ if self.is_inferred() => {
                 let evidence = self.evidence();
                 format!("{who} probably did not call poll() within max.poll.interval.ms ({timeout}): {evidence}.")
             }
             RebalanceCause::PollInterval => {
-                format!("{who} left, because it did not call poll() within max.poll.interval.ms ({timeout}).")
+                format!("{who} left because it did not call poll() within max.poll.interval.ms ({timeout}).")
             }
             RebalanceCause::Joined => format!("{who} joined."),
-            RebalanceCause::Left if self.is_unexplained() => format!("{who} left, but its process went on."),
+            RebalanceCause::Left if self.is_unexplained() => format!("{who} left, but its process kept running."),
             RebalanceCause::Left => format!("{who} left{saying}."),
             RebalanceCause::Removed => format!("{who} was removed by an administrator{saying}."),
-            RebalanceCause::SessionExpired => removed(&format!("sent no heartbeat for {session}, its session timeout")),
+            RebalanceCause::SessionExpired => {
+                removed(&format!("sent no heartbeat within its session timeout ({session})"))
+            }
             RebalanceCause::SlowToRejoin => removed(&format!("did not join the rebalance within {timeout}")),
             RebalanceCause::SlowToSync => removed(&format!("did not fetch its assignment within {timeout}")),
-            RebalanceCause::SlowToRevoke => removed(&format!("did not give up partitions within {timeout}")),
+            RebalanceCause::SlowToRevoke => removed(&format!("did not revoke its partitions within {timeout}")),
             RebalanceCause::Fenced => {
-                format!("{who} lost its partitions and joined anew, probably after being fenced.")
+                format!("{who} lost its partitions and rejoined, probably after being fenced.")
             }
-            RebalanceCause::StaticLeft => format!("{who} left; its partitions wait up to {session} for its return."),
-            RebalanceCause::StaticStayedAway => removed(&format!("had left and did not return within {session}")),
-            RebalanceCause::StaticReplaced => format!("{who} was replaced by a member with the same instance id."),
+            RebalanceCause::StaticLeft => format!("{who} left; its partitions stay reserved for up to {session}."),
+            RebalanceCause::StaticStayedAway => removed(&format!("left and did not rejoin within {session}")),
+            RebalanceCause::StaticReplaced => format!("{who} was replaced by a member with the same instance ID."),
             RebalanceCause::SubscriptionChanged => format!("{who} changed its subscription."),
-            RebalanceCause::PartitionsChanged => "A subscribed topic was created, deleted or given partitions.".into(),
-            RebalanceCause::PartitionsReady => "Partitions of a subscribed topic became ready to be shared.".into(),
-            RebalanceCause::Revoked => format!("{who} gave up partitions, which this rebalance hands to others."),
-            RebalanceCause::Rejoined => format!("{who} asked for a rebalance{saying}."),
+            RebalanceCause::PartitionsChanged => {
+                "A subscribed topic was created or deleted, or gained partitions.".into()
+            }
+            RebalanceCause::PartitionsReady => {
+                "Partitions of a subscribed topic were initialized for the share group.".into()
+            }
+            RebalanceCause::Revoked => {
+                format!("{who} revoked partitions, which this rebalance assigns to other members.")
+            }
+            RebalanceCause::Rejoined => format!("{who} requested a rebalance{saying}."),
             RebalanceCause::SettingsChanged if self.member.is_some() => format!("{who} changed its settings."),
-            RebalanceCause::SettingsChanged => "A setting of the group changed.".into(),
+            RebalanceCause::SettingsChanged => "A group setting changed.".into(),
             RebalanceCause::TooLarge => "The group had more members than group.max.size allows.".into(),
         }
     }
@@ -84,27 +93,27 @@ impl RebalanceTrigger {
             _ if self.is_inferred() => POLL_OR_UNSUBSCRIBE,
             RebalanceCause::PollInterval => POLL_MORE_OFTEN,
             RebalanceCause::Left if self.is_unexplained() => {
-                "A consumer does this when it unsubscribes or exceeds max.poll.interval.ms. Its log says which."
+                "This happens when a consumer unsubscribes or exceeds max.poll.interval.ms. Check its log."
             }
             RebalanceCause::SessionExpired if self.may_fall_silent => {
-                "Its process was probably killed, frozen or cut off from the broker. A consumer of librdkafka also \
-                 falls silent when it exceeds max.poll.interval.ms, and says so in its log."
+                "Its process was probably killed, frozen or disconnected from the broker. A librdkafka consumer also \
+                 stops sending heartbeats when it exceeds max.poll.interval.ms, and logs an error."
             }
             RebalanceCause::SessionExpired if self.is_static() => {
-                "A static member sends no word when it is closed, or when it exceeds max.poll.interval.ms. If it was \
-                 only restarted, a session timeout longer than the restart avoids the rebalance."
+                "A static member does not notify the broker when it closes or exceeds max.poll.interval.ms. If it was \
+                 only restarted, set a session timeout longer than the restart to avoid the rebalance."
             }
             RebalanceCause::SessionExpired => {
-                "Its process was probably killed, frozen or cut off from the broker. A consumer that is closed with \
-                 close() hands its partitions over at once."
+                "Its process was probably killed, frozen or disconnected from the broker. Calling close() on a \
+                 consumer releases its partitions immediately."
             }
             RebalanceCause::SlowToRejoin | RebalanceCause::SlowToSync | RebalanceCause::SlowToRevoke => {
-                "A consumer does this inside poll(), and has max.poll.interval.ms for it. Call poll() more often, and \
-                 keep the rebalance listener short."
+                "A consumer does this inside poll() and must finish within max.poll.interval.ms. Call poll() more \
+                 often, and keep rebalance listener callbacks short."
             }
             RebalanceCause::StaticReplaced => {
-                "This is how a static member restarts. If two processes have one group.instance.id, they fence each \
-                 other."
+                "This is normal when a static member restarts. If two processes use the same group.instance.id, they \
+                 fence each other."
             }
             _ => return None,
         })
@@ -118,13 +127,13 @@ impl RebalanceTrigger {
     fn evidence(&self) -> &'static str {
         match self.cause {
             RebalanceCause::SessionExpired if !self.lived_on => {
-                "its heartbeats ended just that long after its last progress, and its session expired"
+                "its heartbeats stopped that long after it last made progress, and its session expired"
             }
             RebalanceCause::SessionExpired | RebalanceCause::StaticReplaced | RebalanceCause::Fenced => {
-                "it committed no progress for about that long, fell silent, and came back without a restart"
+                "it committed no new offsets for about that long, stopped heartbeating, and rejoined without a restart"
             }
-            RebalanceCause::StaticStayedAway => "it left while its process went on, and did not return in time",
-            _ => "it committed no progress for about that long, and then left while its process went on",
+            RebalanceCause::StaticStayedAway => "it left while its process kept running, and did not rejoin in time",
+            _ => "it committed no new offsets for about that long, then left while its process kept running",
         }
     }
 

@@ -119,7 +119,7 @@ impl MessageField for TransactionState {
     fn read(message: &mut MessageReader<'_>, name: &str) -> Result<TransactionState, String> {
         let number = i8::read(message, name)?;
         let state = usize::try_from(number).ok().and_then(|number| TransactionState::ALL.get(number));
-        state.copied().ok_or_else(|| format!("{name} has the unknown number {number}"))
+        state.copied().ok_or_else(|| format!("{name} has unknown value {number}"))
     }
 }
 
@@ -176,6 +176,6 @@ mod tests {
         let (key, bytes) = TransactionRecord::State("id".into(), Some(value())).encode();
         let mut bytes = bytes.unwrap().to_vec();
         bytes[16] = 6;
-        assert_eq!(TransactionRecord::decode(&key, Some(&bytes)), Err("state has the unknown number 6".to_owned()));
+        assert_eq!(TransactionRecord::decode(&key, Some(&bytes)), Err("state has unknown value 6".to_owned()));
     }
 }

@@ -199,7 +199,7 @@ impl IndexRecord {
                 span: fields.optional(take_span)?.map(Arc::new),
             },
             3 => IndexRecord::PackSearched { id: fields.uuid()?, order: fields.u32()? },
-            _ => return Err(MalformedMetadata("an unknown change of a tier index: written by a newer release")),
+            _ => return Err(MalformedMetadata("unknown tier index record type: written by a newer release")),
         })
     }
 }

@@ -48,7 +48,7 @@ impl ControllerRequest for EditMirror {
 
     fn decide(self, round: &mut Round) -> Self::Answer {
         let (EditMirror(mirror, edit), image) = (self, round.image().clone());
-        MirrorDefinition::of(&image, &mirror).ok_or_else(|| invalid(format!("there is no mirror {mirror:?}")))?;
+        MirrorDefinition::of(&image, &mirror).ok_or_else(|| invalid(format!("mirror {mirror:?} does not exist")))?;
         let running = |name: &str| {
             let topic = image.topics.by_name(name)?;
             MirroredTopic::of(&image, topic).filter(|note| note.mirror == mirror)?;
@@ -116,15 +116,15 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
             if !Failback::was_abandoned(image, topic) && own.stops.first().is_some_and(|stop| stop.epoch >= epoch) =>
         {
             return Err(invalid(format!(
-                "this cluster took {name} over after the source did, so it has the newer records. Run the failback on \
+                "this cluster took over {name} after the source did, so it has the newer records. Run the failback on \
                  the other cluster"
             )));
         }
         _ if topic.partitions.len() != taken.stops.len() => {
             let (here, there) = (topic.partitions.len(), taken.stops.len());
             return Err(invalid(format!(
-                "{name} has {here} partitions here, and the source had copied {there}. Save its records and delete it \
-                 here, so that --start copies it again, or leave it out with --exclude"
+                "{name} has {here} partitions on this cluster, but the source had copied {there}. Back up its records \
+                 and delete it here so that --start copies it again, or skip it with --exclude"
             )));
         }
         _ => {}
@@ -152,7 +152,7 @@ fn user_records(stored: Vec<UserCredential>, deleted: Vec<(String, i8)>) -> Resu
         let is_sound = credential.as_ref().is_none_or(|it| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(&it.iterations));
         match ScramMechanism::from_code(mechanism).filter(|_| is_sound && !user.is_empty()) {
             Some(mechanism) => Ok(MetadataRecord::ScramCredential { user, mechanism, credential }),
-            None => Err(invalid(format!("the credential of user {user:?} is not valid"))),
+            None => Err(invalid(format!("invalid SCRAM credentials for user {user:?}"))),
         }
     };
     stored.chain(deleted.into_iter().map(|(user, mechanism)| (user, mechanism, None))).map(record).collect()

@@ -107,7 +107,7 @@ impl ControllerRequest for ChangeMirror {
         let known = MirrorDefinition::of(round.image(), &mirror);
         let is_new = matches!(change, MirrorChange::Define { is_new: true, .. });
         if known.is_none() && !is_new {
-            return Err(ApiError::new(ErrorCode::ResourceNotFound, format!("there is no mirror {mirror:?}")));
+            return Err(ApiError::new(ErrorCode::ResourceNotFound, format!("mirror {mirror:?} does not exist")));
         }
         let mut of = MirrorRound { round, name: &mirror, definition: known.clone().unwrap_or_default() };
         match change {
@@ -146,12 +146,14 @@ impl MirrorRound<'_> {
         is_new: bool,
     ) -> Result<(), ApiError> {
         match known {
-            Some(known) if is_new && known.source != source => {
-                Err(invalid(format!("the mirror {} exists with other settings; --alter replaces them", self.name)))
-            }
-            Some(known) if known.cluster_id != cluster_id => {
-                Err(invalid(format!("this is cluster {cluster_id}, and the mirror copies {}", known.cluster_id)))
-            }
+            Some(known) if is_new && known.source != source => Err(invalid(format!(
+                "mirror {} already exists with different settings; use --alter to replace them",
+                self.name
+            ))),
+            Some(known) if known.cluster_id != cluster_id => Err(invalid(format!(
+                "the source is cluster {cluster_id}, but the mirror copies cluster {}",
+                known.cluster_id
+            ))),
             _ => {
                 self.redefine(|it| (it.source, it.cluster_id) = (source, cluster_id));
                 Ok(())
@@ -161,7 +163,7 @@ impl MirrorRound<'_> {
 
     fn start(&mut self, patterns: TopicPatterns) -> Result<(), ApiError> {
         if self.definition.state == MirrorState::Stopping {
-            return Err(invalid("the mirror is stopping: wait for that, or end it with --resume"));
+            return Err(invalid("a cutover is in progress: wait for it to finish, or cancel it with --resume"));
         }
         self.redefine(|definition| {
             definition.started.retain(|started| *started != patterns);
@@ -178,7 +180,7 @@ impl MirrorRound<'_> {
         force: bool,
     ) -> Result<MirrorOutcome, ApiError> {
         if matches!(state, MirrorState::Stopped | MirrorState::Failed) {
-            return Err(invalid(format!("{} cannot be ordered", state.word())));
+            return Err(invalid(format!("cannot request state {}", state.word())));
         }
         if topics.is_none() {
             self.redefine(|definition| (definition.state, definition.is_forced) = (state, force));
@@ -229,7 +231,7 @@ impl MirrorRound<'_> {
             ends.resize(source.epochs.len(), (0, -1));
             let request = OrderRequest::Give(NewOrder { action: OrderAction::Erase, salt, topic, hashes, ends });
             if let Err(why) = (ChangeOrders { request, now_ms }).decide(self.round) {
-                tracing::error!(topic = source.name, order = order.id, %why, "repeat this erasure for the new copy");
+                tracing::error!(topic = source.name, order = order.id, %why, "rerun this erasure on the new copy");
             }
         }
     }
@@ -237,7 +239,9 @@ impl MirrorRound<'_> {
     fn delete(&mut self) -> Result<(), ApiError> {
         if let [(first, _), others @ ..] = &self.closed(None)[..] {
             let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-            return Err(invalid(format!("the mirror still copies {first}{more}: --stop or --stop --force ends that")));
+            return Err(invalid(format!(
+                "the mirror is still copying {first}{more}: run --stop or --stop --force first"
+            )));
         }
         let image = self.round.image();
         let mut records = vec![MirrorDefinition::record(self.name, None), copies_record(self.name, &[])];
@@ -346,7 +350,7 @@ impl MirrorRound<'_> {
                 && (is_forced || note.failures.is_empty())
         };
         if stopping.len() != ends.len() || !stopping.iter().all(fits) {
-            return Err(invalid("the topics of the stop have changed meanwhile"));
+            return Err(invalid("the topics changed during the cutover"));
         }
         let most = if sabotage::on(sabotage::StoppedOneByOne) { 1 } else { usize::MAX };
         for (topic, _) in stopping.iter().take(most) {

@@ -110,8 +110,8 @@ fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32,
     let open_keys: usize = image.orders.open().map(|state| state.order.hashes.len()).sum();
     if kind.erases() && open_keys + hashes.len() > OPEN_KEYS_MAX {
         let why = format!(
-            "unfinished erasures already hold {open_keys} keys, and the limit is {OPEN_KEYS_MAX}. Wait for them, or \
-             see `ottla erase --list` for what they are waiting for"
+            "unfinished erasure jobs already cover {open_keys} keys, and the limit is {OPEN_KEYS_MAX}. Wait for them \
+             to complete, or run `ottla erase --list` to see what is blocking them"
         );
         return Err(ApiError::new(ErrorCode::PolicyViolation, why));
     }
@@ -123,7 +123,10 @@ fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32,
         }
     };
     if !fits {
-        return Err(ApiError::new(ErrorCode::LeaderNotAvailable, "the leaders of the topic have changed meanwhile"));
+        return Err(ApiError::new(
+            ErrorCode::LeaderNotAvailable,
+            "the topic's partition leaders changed during the request",
+        ));
     }
     let (id, brokers) = (next_id(image), image.brokers.iter().map(|broker| broker.id).collect());
     let order = Order { id, kind, given_ms, salt, topic, topic_name, hashes: hashes.into(), ends, brokers };
@@ -149,7 +152,8 @@ fn are_current(ends: &[(Offset, LeaderEpoch)], topic: &Topic, image: &ClusterIma
 }
 
 fn report(round: &mut Round, id: u32, node: Option<BrokerId>, mut report: OrderReport) -> Result<u32, ApiError> {
-    let (at_ms, unknown) = (report.at_ms, || ApiError::new(ErrorCode::ResourceNotFound, format!("no order {id}")));
+    let (at_ms, unknown) =
+        (report.at_ms, || ApiError::new(ErrorCode::ResourceNotFound, format!("job {id} does not exist")));
     if round.image().orders.by_id(id).is_none() && id <= archived_up_to(round.image()) {
         return Ok(id);
     }

@@ -31,7 +31,7 @@ use ottla_image::{ClusterRecord, MetadataRecord};
 const ROUND_RECORDS_MAX: usize = 10_000;
 
 /// Why a controller ends that can get no request any more.
-const NO_SENDER: &str = "the node has dropped its controller";
+const NO_SENDER: &str = "the controller was shut down";
 
 /// Pause before another attempt to become active when the outcome of a claim is unknown.
 const CLAIM_RETRY: Duration = Duration::from_millis(100);
@@ -152,7 +152,7 @@ impl Controller {
             Proposed::Applied { .. } => Ok(()),
             Proposed::Stale | Proposed::NotLeader => Err(not_controller()),
             Proposed::Unknown(reason) => {
-                tracing::warn!(reason, "could not confirm a metadata commit, its requests time out");
+                tracing::warn!(reason, "could not confirm a metadata commit, failing its requests with a timeout");
                 Err(ApiError::new(ErrorCode::RequestTimedOut, "The request timed out."))
             }
         }

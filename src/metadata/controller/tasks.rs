@@ -108,7 +108,7 @@ impl ControllerTasks {
         loop {
             let swept = match self.requests.request(SweepDelegationTokens { now_ms: self.env().wall_ms() }).await {
                 Ok(swept) => swept,
-                Err(refused) => return tracing::debug!(%refused, "expired delegation tokens cannot be removed"),
+                Err(refused) => return tracing::debug!(%refused, "cannot remove expired delegation tokens"),
             };
             for (id, owner) in &swept {
                 tracing::info!("Delegation token expired for token: {id} for owner: {owner}");
@@ -129,7 +129,7 @@ impl ControllerTasks {
                     tracing::warn!(%broker, "fencing broker: session expired or connection refused");
                 }
                 Ok(None) => return,
-                Err(refused) => return tracing::debug!(%refused, "brokers with expired sessions cannot be fenced"),
+                Err(refused) => return tracing::debug!(%refused, "cannot fence brokers with expired sessions"),
             }
         }
     }
@@ -145,7 +145,7 @@ impl ControllerTasks {
                         return;
                     }
                 }
-                Err(refused) => return tracing::debug!(%refused, "leaders cannot be elected"),
+                Err(refused) => return tracing::debug!(%refused, "cannot elect leaders"),
             }
         }
     }

@@ -103,13 +103,13 @@ impl ControllerRequest for ChangeTier {
             TierChange::Begin { pack, order, keys } => begin(image, pack, order, keys)?,
             // Not the refusal of an abandoned pack, at which its sender deletes the object.
             TierChange::Commit { pack, .. } if state_of(pack) == Some(PackState::Committed) => {
-                return Err(ApiError::new(ErrorCode::DuplicateResource, format!("the pack {pack} is committed")));
+                return Err(ApiError::new(ErrorCode::DuplicateResource, format!("pack {pack} is already committed")));
             }
             TierChange::Commit { pack, bytes, uploads, rewrites } => {
                 let is_late =
                     sabotage::on(sabotage::AbandonedPackCommitted) && state_of(pack) == Some(PackState::Abandoned);
                 let begun = image.tier.pack(pack).filter(|pack| pack.state == PackState::Begun || is_late);
-                let begun = *begun.ok_or_else(|| refused(format!("the pack {pack} was abandoned")))?;
+                let begun = *begun.ok_or_else(|| refused(format!("pack {pack} was abandoned")))?;
                 let logs = uploads.iter().map(|it| it.id).chain(rewrites.iter().map(|it| it.id));
                 let topics = logs.fold(0, |bits, (_, id)| bits | topic_bit(id.topic));
                 decide(round, |_| {
@@ -137,7 +137,7 @@ impl ControllerRequest for ChangeTier {
                 dead.map(|id| TierRecord::RemovePack { id }).chain(keys).collect()
             }
             TierChange::Owner { before, after } if image.tier.owner == before => claim(image, after),
-            TierChange::Owner { .. } => return Err(refused("another broker has changed the claim to the bucket")),
+            TierChange::Owner { .. } => return Err(refused("another broker changed the bucket's ownership claim")),
         };
         decide(round, |_| Some(records));
         Ok(Vec::new())
@@ -176,15 +176,15 @@ fn begin(
     keys: Vec<(u64, TierKey)>,
 ) -> Result<Vec<TierRecord>, ApiError> {
     if let Some(other) = image.tier.owner.other {
-        return Err(refused(format!("another cluster owns the bucket, in generation {other}")));
+        return Err(refused(format!("another cluster owns the bucket (generation {other})")));
     }
     if image.tier.pack(pack).is_some() {
-        return Err(refused(format!("the pack {pack} exists")));
+        return Err(refused(format!("pack {pack} already exists")));
     }
     // Its keys may be wrapped by the old root key.
     let is_missed = |state: &OrderState| state.tier.is_some() || state.order.kind == OrderKind::RotateRoot;
     if order > image.orders.latest() || image.orders.after(order).any(is_missed) {
-        return Err(refused("there is a new order to erase records or to change keys"));
+        return Err(refused("a new erasure or key rotation job has started"));
     }
     let new = keys.into_iter().filter(|(id, _)| image.tier.key(*id).is_none());
     let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order, topics: 0, bytes: 0 };

@@ -56,8 +56,8 @@ pub(super) fn check_turning_off(
          `remote.storage.enable=false,remote.log.delete.on.disable=true`. To keep all records on the brokers instead, \
          first set `ottla.tier.fetch.back=true`."
     } else if has_runs() {
-        "The topic still has records in the tier. Keep `remote.storage.enable=true,ottla.tier.fetch.back=true` until \
-         `ottla status` shows none there, and then try again."
+        "The topic still has records in tiered storage. Keep `remote.storage.enable=true,ottla.tier.fetch.back=true` \
+         until `ottla status` shows that none remain, then try again."
     } else {
         return Ok(());
     };
@@ -87,7 +87,7 @@ pub(super) fn check_default_policy(
     settings.extend(["local.retention.ms", "local.retention.bytes"].map(|key| (key.to_owned(), "-2".to_owned())));
     settings.extend(policy.map(|policy| (POLICY.to_owned(), policy.clone())));
     rules.check(ResourceKind::Topic, topic, &settings).map_err(|why| {
-        let advice = format!("The tiered topic {topic} follows {DEFAULT_POLICY}: first give it {POLICY}=delete.");
+        let advice = format!("Tiered topic {topic} inherits {DEFAULT_POLICY}: set {POLICY}=delete on it first.");
         ApiError::new(why.code, format!("{} {advice}", why.message))
     })
 }

@@ -71,7 +71,7 @@ pub async fn poll(tasks: ControllerTasks, quorum: RaftNode) {
         if levels != recorded
             && let Err(why) = tasks.requests.request(RecordVoterLevels(levels)).await
         {
-            tracing::debug!(%why, "cannot record the feature levels of the voters");
+            tracing::debug!(%why, "cannot record the voters' feature levels");
         }
     }
 }

@@ -164,11 +164,11 @@ pub fn has_root_key_everywhere(image: &ClusterImage, fingerprint: &str) -> bool 
 
 /// Says in whole sentences why a broker cannot host a topic, and what to do.
 pub(crate) fn explain_missing(image: &ClusterImage, id: BrokerId, capability: Capability) -> String {
-    let topics = if capability == Capability::Tier { "A topic that uses the tier" } else { "An encrypted topic" };
+    let topics = if capability == Capability::Tier { "A tiered topic" } else { "An encrypted topic" };
     let setting = capability.setting();
     match image.brokers.by_id(id).and_then(|broker| declared_level(&broker.features)) {
         Some(_) => format!("{topics} requires {setting}, which broker {id} lacks. Set it and restart that broker."),
-        None => format!("{topics} requires {setting}, and broker {id} declares no {OTTLA_VERSION}. Upgrade node {id}."),
+        None => format!("{topics} requires {setting}, but broker {id} reports no {OTTLA_VERSION}. Upgrade node {id}."),
     }
 }
 

@@ -42,7 +42,7 @@ pub const TIERING: GatedFeature = GatedFeature {
     has_records: |image| image.tier.is_used(),
     ..row("tiered storage", LEVEL_0_1)
 };
-pub const TIER_INDEXES: GatedFeature = row("indexes in the tier, or the archive of erasures", LEVEL_TIER_INDEXES);
+pub const TIER_INDEXES: GatedFeature = row("tier indexes or the erasure archive", LEVEL_TIER_INDEXES);
 pub const ENCRYPTION: GatedFeature =
     GatedFeature { topic_keys: &[ENCRYPT], broker_keys: &[ENCRYPT], ..row("topic encryption", LEVEL_0_1) };
 pub const MIRRORING: GatedFeature =
@@ -70,7 +70,7 @@ const SCHEMA_VALIDATION: GatedFeature =
     GatedFeature { topic_keys: &["confluent.", "redpanda."], ..row("schema validation", LEVEL_0_1) };
 const DECOMPRESSION_LIMIT: GatedFeature = GatedFeature {
     topic_keys: &["ottla.max.decompressed.batch.bytes"],
-    ..row("a topic's decompression limit", LEVEL_0_1)
+    ..row("a per-topic decompression limit", LEVEL_0_1)
 };
 
 /// Every gated feature.

@@ -140,7 +140,7 @@ pub fn decode_entry(bytes: &[u8]) -> Result<LogEntry, MalformedMetadata> {
         kind::ROUND => EntryPayload::Normal(EncodedRound(fields.rest().to_vec())),
         kind::BARE_MEMBERSHIP => EntryPayload::Membership(membership(&mut fields, bare_member)?),
         kind::MEMBERSHIP => EntryPayload::Membership(membership(&mut fields, voter_and_member)?),
-        _ => return Err(MalformedMetadata("an unknown kind of log entry")),
+        _ => return Err(MalformedMetadata("unknown log entry type")),
     };
     ended(&fields)?;
     Ok(LogEntry { log_id, payload })
@@ -258,7 +258,7 @@ pub(super) fn put_history(out: &mut FieldWriter, history: &History) {
 }
 
 pub(super) fn history(fields: &mut FieldReader<'_>) -> Result<History, MalformedMetadata> {
-    History::parse(fields.str()?).ok_or(MalformedMetadata("a history that cannot be read"))
+    History::parse(fields.str()?).ok_or(MalformedMetadata("invalid metadata history"))
 }
 
 /// Records that a new cluster begins with, in the place of the program's own defaults.
@@ -284,11 +284,10 @@ pub(super) fn versioned(bytes: &[u8]) -> Result<FieldReader<'_>, MalformedMetada
     }
 }
 
-const UNKNOWN_VERSION: MalformedMetadata =
-    MalformedMetadata("a value of an unknown version: written by a newer release");
+const UNKNOWN_VERSION: MalformedMetadata = MalformedMetadata("unknown value version: written by a newer release");
 
 pub(super) fn ended(fields: &FieldReader<'_>) -> Result<(), MalformedMetadata> {
-    if fields.is_empty() { Ok(()) } else { Err(MalformedMetadata("bytes behind the last field")) }
+    if fields.is_empty() { Ok(()) } else { Err(MalformedMetadata("trailing bytes after the last field")) }
 }
 
 pub(super) fn put_voter(out: &mut FieldWriter, voter: &VoterId) {
@@ -352,7 +351,7 @@ fn membership(
     let configs = fields.list(4, |fields| Ok(fields.list(VOTER_BYTES, voter)?.into_iter().collect::<BTreeSet<_>>()))?;
     let nodes: BTreeMap<_, _> = fields.list(VOTER_BYTES, member)?.into_iter().collect();
     // A node that never joined has no configuration at all, which `Membership::new` accepts too.
-    Membership::new(configs, nodes).map_err(|_| MalformedMetadata("a membership whose voters are not its nodes"))
+    Membership::new(configs, nodes).map_err(|_| MalformedMetadata("quorum voters do not match the member list"))
 }
 
 fn bare_member(fields: &mut FieldReader<'_>) -> Result<(VoterId, Member), MalformedMetadata> {

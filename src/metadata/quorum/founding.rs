@@ -86,7 +86,7 @@ impl RaftNode {
     ) {
         let advice = format!(
             "set ottla.confirmed.directory.id (in a container: KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory}; without \
-             a volume: any)"
+             a volume, use the value any)"
         );
         let is_unknown = async || self.is_unknown_to(others, &advice, Some(self.env.now() + ABSENT_TIMEOUT)).await;
         match self.await_founding(&Vec::from_iter(others.values().cloned())).await {
@@ -191,9 +191,9 @@ impl RaftNode {
         match self.raft.initialize(members).await {
             // A candidate or a leader was quicker, or an earlier process got this far.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
-            Err(RaftError::Fatal(fatal)) => tracing::info!(%fatal, "raft ended before the quorum was formed"),
+            Err(RaftError::Fatal(fatal)) => tracing::info!(%fatal, "raft stopped before the quorum was formed"),
             Err(RaftError::APIError(refused)) => {
-                self.stop_with_error(format!("the quorum cannot be formed: {refused}"));
+                self.stop_with_error(format!("cannot form the quorum: {refused}"));
             }
         }
     }
@@ -201,7 +201,7 @@ impl RaftNode {
     async fn join_founded(&self) {
         tracing::info!("this controller has no metadata log yet, waiting to replicate it from the quorum leader");
         if let Err(error) = self.sender.guard.note_founded().await {
-            self.stop_with_error(format!("the metadata store cannot be written: {error}"));
+            self.stop_with_error(format!("cannot write to the metadata store: {error}"));
         }
     }
 
@@ -255,17 +255,17 @@ impl RaftNode {
                 match self.sender.call(&peer, Some(other), &PeerRequest::KnowsSender, ASK_TIMEOUT).await {
                     Ok(PeerResponse::KnowsSender(true)) => {
                         self.stop_with_error(format!(
-                            "controller {node} has heard of this controller before, and its metadata directory is \
-                             empty: if it was lost, {advice} to take part again, or a vote that was cast \
-                             might be cast twice"
+                            "controller {node} has heard of this controller before, but the local metadata directory \
+                             is empty, so this node could vote twice in one election. If the directory was lost, \
+                             {advice} to rejoin the quorum"
                         ));
                         return false;
                     }
                     Ok(PeerResponse::KnowsSender(false)) => drop(waiting.remove(&node)),
                     Ok(_) => tracing::warn!(controller = %node, "unexpected response from controller, retrying"),
                     Err(why) if !has_said => {
-                        tracing::info!(controller = %node, why, "waiting for every controller, because this one's \
-                                       directory was not formatted by hand");
+                        tracing::info!(controller = %node, why, "waiting for all controllers because the \
+                            metadata directory was not formatted manually");
                     }
                     Err(_) => {}
                 }

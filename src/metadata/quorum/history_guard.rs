@@ -28,7 +28,7 @@ const STRANGERS_MAX: usize = 64;
 /// How long a node without a quorum still answers the others, which may have to end because of it.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
-const REJOIN: &str = "`ottla recover --rejoin` sets the metadata of this node aside and keeps its partitions";
+const REJOIN: &str = "run `ottla recover --rejoin`, which sets this node's metadata aside and keeps its partitions";
 
 /// What this node knows of its own history and of the other nodes'.
 pub struct HistoryGuard {
@@ -116,7 +116,7 @@ impl HistoryGuard {
     pub async fn note_pulled(&self, history: Option<History>) -> io::Result<()> {
         let own = self.provenance();
         if own.conflicts_with(&Provenance { history: history.clone(), has_log: true, ..Provenance::default() }) {
-            return Err(io::Error::other("the metadata that was pulled is of another history of this cluster"));
+            return Err(io::Error::other("the fetched metadata belongs to a different metadata history"));
         }
         if history.is_none() || own.has_log || self.row.lock().history == history {
             return Ok(());
@@ -173,7 +173,7 @@ impl HistoryGuard {
                 node = meeting.other.node,
                 %theirs,
                 own = %meeting.own,
-                "node has another history of this cluster (its metadata log has diverged), rejecting its messages"
+                "node has a different metadata history (its metadata log has diverged), rejecting its messages"
             );
         }
     }
@@ -183,8 +183,8 @@ impl HistoryGuard {
         let mut lost = self.lost_voters.lock();
         if lost.insert(node) && lost.len() * 2 >= voters {
             let why = format!(
-                "controllers {lost:?} have another history of this cluster, so the history of this node has no quorum. \
-                 To keep it, stop the others and run `ottla recover` on a controller that has it. To give it up: \
+                "controllers {lost:?} have a different metadata history, so this node's history has no quorum. To keep \
+                 it, stop the other controllers and run `ottla recover` on a controller that has it. To discard it, \
                  {REJOIN}"
             );
             let (env, lost, end_reason) = (self.env.clone(), self.lost_voters.clone(), self.end_reason.clone());
@@ -210,13 +210,13 @@ impl HistoryGuard {
 fn explain(exclusion: Exclusion, node: i32) -> String {
     match exclusion {
         Exclusion::Superseded => format!(
-            "controller {node} has another history of this cluster: `ottla recover` has replaced the quorum that this \
-             node was a voter of. To join the new one: {REJOIN}"
+            "controller {node} has a different metadata history: `ottla recover` replaced the quorum in which this \
+             node was a voter. To join the new quorum, {REJOIN}"
         ),
         Exclusion::FoundedInError => format!(
-            "controller {node} has another history of this cluster: it has the older metadata, and this node helped \
-             to begin an empty log while it was away. To return to the older one: {REJOIN}. To keep the newer one, \
-             run `ottla recover` here"
+            "controller {node} has a different metadata history: it has the older metadata, and this node helped \
+             bootstrap an empty log while that controller was unavailable. To return to the older metadata, {REJOIN}. \
+             To keep the newer metadata, run `ottla recover` on this node"
         ),
     }
 }

@@ -27,7 +27,7 @@ impl IncomingSnapshot {
         let SnapshotPart { vote, meta, total_bytes, at, bytes } = part;
         let end = at.saturating_add(bytes.len() as u64);
         if total_bytes > SNAPSHOT_BYTES_MAX || end > total_bytes {
-            return Err(format!("a snapshot of {total_bytes} bytes, of which {end} were sent, is not taken"));
+            return Err(format!("invalid snapshot size: {total_bytes} bytes declared, {end} sent"));
         }
         let mut pieces = self.0.lock();
         if at == 0 {
@@ -36,7 +36,7 @@ impl IncomingSnapshot {
         let fits = |known: &&mut SnapshotPieces| {
             (known.from, known.vote, &known.meta, known.bytes.len() as u64) == (from, vote, &meta, at)
         };
-        let known = pieces.as_mut().filter(fits).ok_or("this piece of a snapshot does not follow the last one")?;
+        let known = pieces.as_mut().filter(fits).ok_or("snapshot chunk received out of order")?;
         known.bytes.extend_from_slice(&bytes);
         if end < total_bytes {
             return Ok(None);

@@ -261,7 +261,7 @@ pub fn decode_request(body: &Bytes) -> Result<(Envelope, PeerRequest), Malformed
                 (0, Some(member)) => VoterChange::Add(member),
                 (1, None) => VoterChange::Remove,
                 (2, Some(member)) => VoterChange::Update(member),
-                _ => return Err(MalformedMetadata("an unknown change of a voter")),
+                _ => return Err(MalformedMetadata("unknown voter change type")),
             };
             PeerRequest::Change { id, change }
         }
@@ -374,7 +374,7 @@ pub fn decode_response(body: &Bytes) -> Result<Result<PeerResponse, String>, Mal
             1 => AppendEntriesResponse::PartialSuccess(fields.optional(format::log_id)?),
             2 => AppendEntriesResponse::Conflict,
             3 => AppendEntriesResponse::HigherVote(vote(&mut fields)?),
-            _ => return Err(MalformedMetadata("an unknown outcome of an append")),
+            _ => return Err(MalformedMetadata("unknown append result")),
         }),
         kind::VOTE => {
             let (vote, vote_granted) = (vote(&mut fields)?, fields.bool()?);
@@ -392,7 +392,7 @@ pub fn decode_response(body: &Bytes) -> Result<Result<PeerResponse, String>, Mal
                 ),
                 1 => PullPayload::Snapshot(body.slice_ref(fields.rest())),
                 2 => PullPayload::Pieces { end: fields.i64()?, total_bytes: fields.u64()? },
-                _ => return Err(MalformedMetadata("an unknown kind of pulled metadata")),
+                _ => return Err(MalformedMetadata("unknown metadata fetch payload type")),
             };
             PeerResponse::Pull(PullResponse { leader, voters, next_entry, payload })
         }
@@ -402,7 +402,7 @@ pub fn decode_response(body: &Bytes) -> Result<Result<PeerResponse, String>, Mal
             PeerResponse::Provenance { provenance: provenance(&mut fields)?, has_entries: fields.bool()? }
         }
         kind::CHANGE => PeerResponse::Change { code: fields.i16()?, why: fields.str()?.to_owned() },
-        _ => return Err(MalformedMetadata("a response of an unknown kind")),
+        _ => return Err(MalformedMetadata("unknown response type")),
     };
     format::ended(&fields)?;
     Ok(Ok(answer))

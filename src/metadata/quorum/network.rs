@@ -114,7 +114,7 @@ impl Sender {
             && !sabotage::on(sabotage::HistoryUnchecked)
             && !self.guard.admits(provenance, true).await
         {
-            return Err(CallFailed::Other(format!("{}: has another history of this cluster", peer.address())));
+            return Err(CallFailed::Other(format!("{}: has a different metadata history", peer.address())));
         }
         Ok(answer)
     }
@@ -128,7 +128,10 @@ impl Sender {
     pub fn check_candidate(&self, request: &VoteRequest<QuorumTypes>) -> Result<(), String> {
         let is_empty = request.last_log_id.is_none_or(|last| last.index == 0);
         if is_empty && (self.is_founded() || *self.founding.lock() == Founding::TooFew) {
-            return Err(format!("{} elects no empty log: its cluster may have one", self.me));
+            return Err(format!(
+                "{} will not elect a candidate with an empty log: the cluster may already have metadata",
+                self.me
+            ));
         }
         Ok(())
     }
@@ -185,7 +188,7 @@ impl MemberConnection {
     async fn call(&mut self, request: PeerRequest, timeout: Duration) -> Result<PeerResponse, Failed> {
         let unreachable = |why: String| Failed::from_string(format!("{}: {why}", self.target));
         let address = self.sender.roster.address(&self.target).or_else(|| self.known.clone());
-        let address = address.ok_or_else(|| unreachable("its address is not known".into()))?;
+        let address = address.ok_or_else(|| unreachable("address unknown".into()))?;
         let peer = match self.peer.take() {
             Some(peer) if *peer.address() == address => peer,
             _ => self.sender.peer(address),
@@ -208,7 +211,7 @@ impl MemberConnection {
     }
 
     fn mismatch(&self) -> Failed {
-        Failed::from_string(format!("{}: the answer does not match the request", self.target))
+        Failed::from_string(format!("{}: the response does not match the request", self.target))
     }
 
     async fn send_snapshot(&mut self, vote: Vote, snapshot: RaftSnapshot) -> Result<Vote, Failed> {
@@ -294,7 +297,7 @@ impl RaftNetworkV2<QuorumTypes> for MemberConnection {
         match self.call(PeerRequest::Transfer(request), option.hard_ttl()).await? {
             PeerResponse::Transfer(true) => Ok(Ok(())),
             PeerResponse::Transfer(false) => {
-                Err(Failed::from_string(format!("{}: refuses the leadership now", self.target)).into())
+                Err(Failed::from_string(format!("{}: rejected the leadership transfer", self.target)).into())
             }
             _ => Err(self.mismatch().into()),
         }

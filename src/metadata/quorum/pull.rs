@@ -29,7 +29,7 @@ const TIMEOUT: Duration = Duration::from_secs(3);
 /// The time for one piece of a snapshot.
 const PIECE_TIMEOUT: Duration = Duration::from_secs(15);
 
-const MISMATCH: &str = "the answer does not match the request";
+const MISMATCH: &str = "the response does not match the request";
 
 /// The pause after every controller has failed.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -148,7 +148,7 @@ impl Puller {
 
     /// The bytes of the image that ends at the offset `end`.
     async fn pull_pieces(&self, peer: &Peer, end: i64, total_bytes: u64) -> Result<Bytes, String> {
-        tracing::info!(total_bytes, controller = %peer.address(), "fetching a metadata snapshot in pieces");
+        tracing::info!(total_bytes, controller = %peer.address(), "fetching a metadata snapshot in chunks");
         let mut bytes = Vec::new();
         while (bytes.len() as u64) < total_bytes.min(SNAPSHOT_BYTES_MAX) {
             let request = PeerRequest::Piece { end, at: bytes.len() as u64 };
@@ -176,7 +176,7 @@ impl Puller {
                 for round in rounds {
                     let Proposal { stamp, records, .. } = Proposal::decode(&round)?;
                     if stamp != image.index {
-                        return Err(io::Error::other("a round does not follow what was pulled before"));
+                        return Err(io::Error::other("fetched metadata does not follow the previous batch"));
                     }
                     image = Arc::new(ottla_image::replay_records((*image).clone(), &records)?);
                 }
@@ -229,6 +229,6 @@ mod tests {
         puller.take(asked, response()).await.unwrap();
         assert_eq!(puller.sender.published.image().index, applied);
         let refused = puller.take(applied, response()).await.unwrap_err();
-        assert_eq!(refused.to_string(), "a round does not follow what was pulled before");
+        assert_eq!(refused.to_string(), "fetched metadata does not follow the previous batch");
     }
 }

@@ -134,7 +134,7 @@ impl RaftNode {
                 self.env.sleep(LEADING_PAUSE).await;
                 continue;
             }
-            metrics.changed().await.map_err(|_| "raft has ended".to_owned())?;
+            metrics.changed().await.map_err(|_| "raft has stopped".to_owned())?;
         }
     }
 
@@ -205,9 +205,9 @@ impl RaftNode {
             biased;
             written = self.raft.client_write(round) => written,
             () = self.env.sleep(PROPOSAL_TIMEOUT) => {
-                return Proposed::Unknown(format!("no answer within {PROPOSAL_TIMEOUT:?}"));
+                return Proposed::Unknown(format!("no response within {PROPOSAL_TIMEOUT:?}"));
             }
-            () = self.wait_until_deposed() => return Proposed::Unknown("this node no longer leads".into()),
+            () = self.wait_until_deposed() => return Proposed::Unknown("this node lost quorum leadership".into()),
         };
         let outcome = match written {
             Ok(response) => response.data,
@@ -221,7 +221,9 @@ impl RaftNode {
                 Proposed::Applied { next }
             }
             RoundOutcome::Stale => Proposed::Stale,
-            RoundOutcome::NotARound => Proposed::Unknown("a round was applied as something else".into()),
+            RoundOutcome::NotARound => {
+                Proposed::Unknown("a metadata batch was applied as a different entry type".into())
+            }
         }
     }
 
@@ -252,7 +254,7 @@ impl RaftNode {
                 return fatal.to_string();
             }
             if metrics.changed().await.is_err() {
-                return "raft has ended".into();
+                return "raft has stopped".into();
             }
         }
     }

@@ -41,7 +41,7 @@ impl RaftNode {
         let Envelope { cluster_id, from, to, provenance } = envelope;
         let ours = self.sender.cluster_id();
         if !(cluster_id.is_zero() || ours.is_zero() || cluster_id == ours) {
-            return Err(format!("this is cluster {ours}, not {cluster_id}"));
+            return Err(format!("this node belongs to cluster {ours}, not {cluster_id}"));
         }
         if let Some(provenance) = &provenance {
             if !self.sender.guard.admits(provenance, false).await {
@@ -52,7 +52,7 @@ impl RaftNode {
             }
         }
         if let Some(to) = to.filter(|to| *to != self.sender.me) {
-            return Err(format!("this is {}, not {to}", self.sender.me));
+            return Err(format!("this node is {}, not {to}", self.sender.me));
         }
         match request {
             PeerRequest::KnowsSender => {

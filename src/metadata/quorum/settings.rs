@@ -47,9 +47,11 @@ pub enum StartError {
 impl Display for StartError {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         match self {
-            StartError::Store(error) => write!(f, "the metadata store: {error}"),
-            StartError::Identity(why) => write!(f, "the metadata store is not ours: {why}"),
-            StartError::Quorum(why) => write!(f, "the metadata quorum: {why}"),
+            StartError::Store(error) => write!(f, "metadata store error: {error}"),
+            StartError::Identity(why) => {
+                write!(f, "the metadata store does not match this node's configuration: {why}")
+            }
+            StartError::Quorum(why) => write!(f, "metadata quorum error: {why}"),
         }
     }
 }

@@ -38,7 +38,7 @@ use ottla_image::history::History;
 use ottla_peer::{Address, Connector};
 
 /// How an operator confirms the empty directory of a static voter.
-const FORMAT_ADVICE: &str = "empty and format it (storage format)";
+const FORMAT_ADVICE: &str = "clear it and run `ottla storage format`";
 
 /// The settings and the store of a quorum node.
 pub struct QuorumOptions {
@@ -217,8 +217,8 @@ impl RaftNode {
         let was = self.voters().contains_key(&VoterId { directory: 0, ..self.sender.me });
         if was && self.image().features.level(KRAFT_VERSION) < 1 {
             tracing::warn!(
-                "controller.quorum.voters is not set, and the quorum is static: this controller does not vote until \
-                 kraft.version is raised to 1 (kafka-features upgrade), or the setting is back"
+                "controller.quorum.voters is not set, but the quorum is static: this controller will not vote until \
+                 kraft.version is raised to 1 (kafka-features upgrade) or the setting is restored"
             );
         }
         was
@@ -235,7 +235,8 @@ impl RaftNode {
             InitialVoters::Named { .. } | InitialVoters::Dynamic { .. } => return Ok(()),
             InitialVoters::OnlyThisNode if voters.contains(&me) => return Ok(()),
             InitialVoters::OnlyThisNode => format!(
-                "its voters are [{}], this is {me}; to serve it without its cluster, run `ottla recover --alone`",
+                "its voters are [{}], but this node is {me}; to run it without the rest of its cluster, run `ottla \
+                 recover --alone`",
                 named(&voters)
             ),
             InitialVoters::Static { voters: set, .. } => {
@@ -245,10 +246,15 @@ impl RaftNode {
                 if voters == expected || is_growing || turns_dynamic {
                     return Ok(());
                 }
-                format!("its voters are [{}], controller.quorum.voters says [{}]", named(&voters), named(&expected))
+                format!(
+                    "its voters are [{}], but controller.quorum.voters lists [{}]",
+                    named(&voters),
+                    named(&expected)
+                )
             }
         };
-        let hint = if is_recovered { "; start with the settings that `ottla recover` was given" } else { "" };
+        let hint =
+            if is_recovered { "; start the node with the settings that were passed to `ottla recover`" } else { "" };
         Err(StartError::Identity(why + hint))
     }
 }

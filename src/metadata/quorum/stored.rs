@@ -123,11 +123,11 @@ impl StoredMetadata {
             key if key.starts_with(format::ENTRY_KEYS.0) => {
                 let entry = format::decode_entry(value)?;
                 if format::entry_key(entry.log_id.index) != key {
-                    return Err(io::Error::other(format!("holds the entry {}", entry.log_id.index)));
+                    return Err(io::Error::other(format!("unexpectedly contains entry {}", entry.log_id.index)));
                 }
                 entries.push(entry);
             }
-            _ => return Err(io::Error::other("an unknown key")),
+            _ => return Err(io::Error::other("unknown key")),
         }
         Ok(())
     }
@@ -174,7 +174,7 @@ impl StoredMetadata {
         if let (Some(committed), Some(last)) = (self.committed, previous.or(self.purged).or(self.snapshot))
             && committed > last
         {
-            self.wrong.push(format!("entry {committed} is committed and the log ends at {last}"));
+            self.wrong.push(format!("entry {committed} is committed, but the log ends at {last}"));
         }
     }
 

@@ -40,7 +40,7 @@ impl VoterUpdater {
             let Some((id, change)) = self.next_change() else { continue };
             match self.request_change(id, &change).await {
                 Ok(()) => {
-                    tracing::info!(voter = %id, ?change, "quorum voter entry of this node updated");
+                    tracing::info!(voter = %id, ?change, "updated this node's quorum voter entry");
                     self.auto_join &= !matches!(change, VoterChange::Add(_));
                 }
                 Err(why) => tracing::debug!(voter = %id, ?change, why, "quorum voter update failed, retrying"),
@@ -71,13 +71,13 @@ impl VoterUpdater {
             let changed = self.quorum.change_voter(id, change.clone(), TIMEOUT, true).await;
             return changed.map_err(|refused| refused.to_string());
         }
-        let (_, address) = self.quorum.leader().ok_or("there is no leader")?;
-        let peer = self.quorum.sender.peer(address.ok_or("the address of the leader is not known")?);
+        let (_, address) = self.quorum.leader().ok_or("the quorum has no leader")?;
+        let peer = self.quorum.sender.peer(address.ok_or("the leader's address is unknown")?);
         let request = PeerRequest::Change { id, change: change.clone() };
         match self.quorum.sender.call(&peer, None, &request, TIMEOUT).await? {
             PeerResponse::Change { code: 0, .. } => Ok(()),
             PeerResponse::Change { code, why } => Err(format!("{}: {why}", ErrorCode::from_code(code).name())),
-            _ => Err("the answer does not match the request".into()),
+            _ => Err("the response does not match the request".into()),
         }
     }
 }

@@ -54,7 +54,7 @@ pub fn check_change(facts: &VoterFacts, id: VoterId, change: &VoterChange) -> Re
         return Err(ApiError::new(ErrorCode::UnsupportedVersion, why));
     }
     if !facts.settled {
-        return Err(timed_out("The latest change of the voters is not committed yet."));
+        return Err(timed_out("The previous voter change is not committed yet."));
     }
     let named = || facts.voters.keys().map(replica_key).collect::<Vec<_>>().join(", ");
     match change {
@@ -72,11 +72,11 @@ pub fn check_change(facts: &VoterFacts, id: VoterId, change: &VoterChange) -> Re
             Err(ApiError::new(ErrorCode::VoterNotFound, why))
         }
         VoterChange::Remove if facts.voters.len() == 1 => {
-            let why = format!("{id} is the only voter: a quorum without voters cannot decide.");
+            let why = format!("Cannot remove {id}: it is the only voter in the quorum.");
             Err(ApiError::new(ErrorCode::InvalidRequest, why))
         }
         VoterChange::Add(member) | VoterChange::Update(member) if member.endpoints.is_empty() => {
-            Err(ApiError::new(ErrorCode::InvalidRequest, "A voter listens somewhere."))
+            Err(ApiError::new(ErrorCode::InvalidRequest, "A voter must have at least one endpoint."))
         }
         VoterChange::Add(_) | VoterChange::Remove | VoterChange::Update(_) => Ok(()),
     }
@@ -112,7 +112,7 @@ impl RaftNode {
     /// Refuses a change that would be refused now: what a new voter supports is checked in between.
     pub fn check_voter_change(&self, id: VoterId, change: &VoterChange) -> Result<(), ApiError> {
         if self.changing.try_lock().is_err() {
-            return Err(timed_out("Another change of the voters is under way."));
+            return Err(timed_out("Another voter change is in progress."));
         }
         check_change(&self.facts(), id, change)
     }
@@ -141,17 +141,17 @@ impl RaftNode {
         let changing = self.begin_change()?;
         let facts = self.facts();
         if !facts.settled || facts.voters.contains_key(&id) == matches!(change, VoterChange::Add(_)) {
-            return Err(timed_out("The voters have changed meanwhile."));
+            return Err(timed_out("The set of voters changed during the request."));
         }
         self.make_change((id, change), changing, timeout, true).await
     }
 
     fn begin_change(&self) -> Result<OwnedMutexGuard<()>, ApiError> {
         if !self.leads() {
-            return Err(ApiError::new(ErrorCode::NotLeaderOrFollower, "This node does not lead the quorum."));
+            return Err(ApiError::new(ErrorCode::NotLeaderOrFollower, "This node is not the quorum leader."));
         }
         let changing = Arc::clone(&self.changing).try_lock_owned();
-        changing.map_err(|_| timed_out("Another change of the voters is under way."))
+        changing.map_err(|_| timed_out("Another voter change is in progress."))
     }
 
     fn make_change(
@@ -176,8 +176,8 @@ impl RaftNode {
             }
             match self.env.timeout(timeout, changed).await {
                 Some(Ok(outcome)) => outcome,
-                Some(Err(_)) => Err(timed_out("This node is ending.")),
-                None => Err(timed_out("The change of the voters was not committed in time.")),
+                Some(Err(_)) => Err(timed_out("This node is shutting down.")),
+                None => Err(timed_out("The voter change was not committed in time.")),
             }
         })
     }
@@ -212,7 +212,7 @@ impl RaftNode {
                 if let Err(error) = self.raft.change_membership(stranger, false).await {
                     tracing::info!(%error, voter = %id, "cannot remove a node that did not become a voter");
                 }
-                return Err(timed_out(format!("{id} is lagging behind, or does not answer.")));
+                return Err(timed_out(format!("{id} is lagging behind or not responding.")));
             }
             self.env.sleep(CATCH_UP_PAUSE).await;
         }
@@ -235,9 +235,9 @@ fn voters_of(metrics: &RaftMetrics<QuorumTypes>) -> BTreeMap<VoterId, Member> {
 fn refusal(error: &RaftError<QuorumTypes, ClientWriteError<QuorumTypes>>) -> ApiError {
     match error {
         RaftError::APIError(ClientWriteError::ForwardToLeader(_)) => {
-            ApiError::new(ErrorCode::NotLeaderOrFollower, "This node does not lead the quorum.")
+            ApiError::new(ErrorCode::NotLeaderOrFollower, "This node is not the quorum leader.")
         }
-        other => timed_out(format!("The voters were not changed: {other}")),
+        other => timed_out(format!("The voter change failed: {other}")),
     }
 }
 

@@ -85,7 +85,7 @@ impl StoreWriter {
 }
 
 fn gone() -> io::Error {
-    io::Error::other("the writer of the metadata store has ended")
+    io::Error::other("the metadata store writer has stopped")
 }
 
 async fn run(

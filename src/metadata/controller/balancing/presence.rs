@@ -85,9 +85,9 @@ impl Presences {
         let is_awaited = |id| !goals.draining.contains(id) && !goals.gone.contains(id) && !excused.contains(id);
         self.brokers.iter().filter(|(id, _)| is_awaited(*id)).find_map(|(id, (_, presence))| match presence {
             BrokerPresence::Down { .. } if has_replicas(image, *id) => {
-                Some(format!("broker {id} is down; if it will not return, drain it"))
+                Some(format!("broker {id} is down; if it is permanently lost, drain it"))
             }
-            BrokerPresence::CatchingUp { .. } => Some(format!("broker {id} is catching up after its start")),
+            BrokerPresence::CatchingUp { .. } => Some(format!("broker {id} is catching up after startup")),
             BrokerPresence::Down { .. } | BrokerPresence::InSync => None,
         })
     }

@@ -112,31 +112,31 @@ fn obstacle(
     let (kind, text) = match why {
         Hindrance::Brokers => (
             "brokers",
-            "There are too few brokers: every broker that takes replicas has one of them already. Add a broker, or \
-             choose a lower replication factor."
+            "There are too few brokers: every eligible broker already has a replica. Add a broker or lower the \
+             replication factor."
                 .to_owned(),
         ),
         Hindrance::Capability(id, capability) => ("capability", explain_missing(image, id, capability)),
         Hindrance::Racks => (
             "racks",
-            "They would be spread over fewer racks, or less evenly. Add a broker to this rack or to a new one, or \
-             reassign them by hand."
+            "The replicas would be spread over fewer racks, or less evenly. Add a broker to this rack or to a new \
+             rack, or reassign the partitions manually."
                 .to_owned(),
         ),
         Hindrance::Room => (
             "room",
             format!(
-                "No broker that could take them has room below {percent} % of its disk. Add a broker or disk space, \
-                 shorten the retention, or raise ottla.balance.disk.percent.max."
+                "No eligible broker would stay below {percent}% disk usage. Add a broker or disk space, reduce \
+                 retention, or raise ottla.balance.disk.percent.max."
             ),
         ),
         Hindrance::Offline => (
             "offline",
-            "They have no leader to copy from. Start a broker that has their records, or give these up by an unclean \
-             election."
+            "There is no leader to copy from. Start a broker that has the records, or accept data loss and run an \
+             unclean leader election."
                 .to_owned(),
         ),
-        Hindrance::Reassigning => ("reassigning", "A user is reassigning them. They are moved afterwards.".to_owned()),
+        Hindrance::Reassigning => ("reassigning", "A manual reassignment must complete first.".to_owned()),
     };
     let is_coming = |id: &BrokerId| !image.brokers.is_active(*id) && image.brokers.by_id(*id).is_some();
     let waits_for_restart = |id: &TopicIdPartition| {

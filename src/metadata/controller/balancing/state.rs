@@ -108,7 +108,9 @@ impl BalancerSight {
     ) -> Option<String> {
         if BalancerNote::Paused.of(image).is_some() {
             let minutes = CANCEL_PAUSE.as_secs() / 60;
-            return Some(format!("a user has cancelled a move; moves go on after {minutes} minutes, or a new order"));
+            return Some(format!(
+                "a user cancelled a reassignment; balancing resumes after {minutes} minutes or on a new request"
+            ));
         }
         let restart = self.presences.restart(image, goals, &self.stalled(policy, now));
         let restart = restart.filter(|_| !sabotage::on(sabotage::MovedDuringRestart));
@@ -119,7 +121,7 @@ impl BalancerSight {
         let is_ordered = run_factor(image).is_some() || !goals.draining.is_empty() || !goals.remembers;
         let settles = goals.balance && !is_ordered && steady < SETTLING && !sabotage::on(sabotage::MovedDuringRestart);
         restart
-            .or_else(|| silent.map(|id| format!("broker {id} has not reported its disks yet")))
-            .or_else(|| settles.then(|| "a broker has just come or gone, and others may follow".to_owned()))
+            .or_else(|| silent.map(|id| format!("broker {id} has not reported its disk usage yet")))
+            .or_else(|| settles.then(|| "a broker just joined or left, and others may follow".to_owned()))
     }
 }

@@ -41,7 +41,7 @@ pub async fn run(tasks: ControllerTasks) {
         while *active.borrow() == epoch {
             let image = images.borrow_and_update().clone();
             if let Err(refused) = balancer.look(&image).await {
-                tracing::debug!(%refused, "replicas cannot be balanced now");
+                tracing::debug!(%refused, "cannot balance replicas now");
             }
             // A look may walk all partitions.
             tasks.env().sleep(Duration::from_millis(20 + image.topics.partition_count() as u64 / 500)).await;
@@ -117,7 +117,7 @@ impl ReplicaBalancer<'_> {
         let MovePlan { moves, open, .. } = self.tasks.env().blocking(move || plan(&of_image, &of_goals, &usage)).await;
         if !moves.is_empty() {
             let copies: usize = moves.iter().map(PlannedMove::copies).sum();
-            tracing::info!(partitions = moves.len(), copies, "the controller plans to reassign partitions");
+            tracing::info!(partitions = moves.len(), copies, "partition reassignments planned");
         }
         let (members, made) = (goals.members(image), self.tasks.env().now());
         MoveQueue { goals, members, open, moves: moves.into(), made, has_started: false }
@@ -135,7 +135,7 @@ impl ReplicaBalancer<'_> {
         if queue.moves.is_empty() && under_way == 0 && run_factor(image).is_some() {
             if requests.request(EndRun { goals, policy }).await? {
                 self.tasks.elect_preferred_leaders().await;
-                tracing::info!("the balancing run has ended");
+                tracing::info!("balancing run finished");
             }
             return Ok(None);
         }
