@@ -24,10 +24,10 @@ impl fmt::Display for KeyError {
             KeyError::Unknown(id) => write!(f, "it is encrypted with key {id:016x}, which is not in the key ring"),
             KeyError::OtherRoot { needed, given } => write!(
                 f,
-                "it needs the root key with the fingerprint {needed}, but ottla.encryption.root.key gives {}",
+                "it requires the root key with fingerprint {needed}, but ottla.encryption.root.key provides {}",
                 given.join(", ")
             ),
-            KeyError::Changed => f.write_str("it was changed after it was encrypted"),
+            KeyError::Changed => f.write_str("it was modified after it was encrypted"),
             KeyError::Unusable(why) => f.write_str(why),
         }
     }

@@ -58,7 +58,7 @@ impl KeyRing {
     pub fn open(root: &RootKeys, place: RingPlace) -> Result<Option<KeyRing>, KeyError> {
         let Some(stored) = place.read()? else { return Ok(None) };
         let contents = RingContents::decode(root, &stored)
-            .map_err(|error| KeyError::Unusable(format!("{place} cannot be opened: {error}")))?;
+            .map_err(|error| KeyError::Unusable(format!("cannot open {place}: {error}")))?;
         Ok(Some(KeyRing::of(root, place, contents)))
     }
 
@@ -166,7 +166,7 @@ impl KeyRing {
             // Writing over the keys of another process would destroy its data.
             let is_foreign = |stored: &Vec<u8>| stored.last_chunk() != attempted.as_ref() && !contents.covers(stored);
             if place.read()?.as_ref().is_some_and(is_foreign) {
-                let why = format!("{place} was changed by another process. Each node needs a key ring of its own");
+                let why = format!("{place} was modified by another process. Each node needs its own key ring");
                 return Err(KeyError::Unusable(why));
             }
             contents.note.serial += 1;
@@ -213,7 +213,7 @@ impl RingContents {
     }
 
     fn decode(root: &RootKeys, stored: &[u8]) -> Result<RingContents, KeyError> {
-        let other = || KeyError::Unusable("it is no key ring, or one of a newer program".into());
+        let other = || KeyError::Unusable("it is not a key ring, or was written by a newer version".into());
         let (ring, serial) = id_and_serial(stored).ok_or_else(other)?;
         let (head, wrapped) = stored.split_at(HEAD_BYTES);
         let entries = root.decrypt(head, wrapped)?;

@@ -72,7 +72,7 @@ impl KeySettings {
         // The ring stays usable under the root key that has just opened it, and a full disk must not stop a start.
         let noted = directories.iter().map(|directory| ring.note().write(directory));
         for error in std::iter::once(ring.rewrap()).chain(noted).filter_map(Result::err) {
-            tracing::warn!(%error, "cannot update the key ring or its note in a log directory");
+            tracing::warn!(%error, "cannot update the key ring or its marker file in a log directory");
         }
         tracing::info!(root_key = root.fingerprint(), key_ring = %path.display(), "encryption at rest is enabled");
         Ok(Some(ring))
@@ -95,18 +95,18 @@ impl KeySettings {
         let ring = KeyRing::open(root, RingPlace::File { path: path.to_owned(), directories: directories.to_vec() })?;
         for (directory, RingNote { ring: id, serial, .. }) in notes {
             let found = match ring.as_ref().map(KeyRing::note) {
-                None => "is missing. Backups do not hold it".to_owned(),
-                Some(held) if held.ring != *id => format!("is another ring ({})", held.ring),
+                None => "is missing. Backups do not include it".to_owned(),
+                Some(held) if held.ring != *id => format!("is a different key ring ({})", held.ring),
                 Some(held) if held.serial >= *serial || self.accepts_older_ring => continue,
                 Some(held) => format!(
-                    "is an older copy (serial {}) and may lack keys. If no newer one is left, \
-                     ottla.unclean.start.enable=true starts with it",
+                    "is an older copy (serial {}) and may be missing keys. If no newer copy exists, set \
+                     ottla.unclean.start.enable=true to start with this one",
                     held.serial
                 ),
             };
             return Err(KeyError::Unusable(format!(
-                "{} is encrypted and needs the key ring {id} with serial {serial} or higher, but {} {found}. Name the \
-                 key ring of that node in ottla.encryption.key.ring",
+                "{} is encrypted and requires key ring {id} with serial {serial} or higher, but {} {found}. Set \
+                 ottla.encryption.key.ring to that node's key ring",
                 directory.display(),
                 path.display()
             )));
@@ -131,8 +131,8 @@ fn notes_of(directories: &[PathBuf]) -> Result<Vec<(&Path, RingNote)>, KeyError>
 
 fn no_root(directory: &Path, RingNote { ring, root, .. }: &RingNote) -> KeyError {
     KeyError::Unusable(format!(
-        "{} is encrypted, and ottla.encryption.root.key is not set. It needs the key ring {ring} and the root key of \
-         that ring, which last had the fingerprint {root}",
+        "{} is encrypted, but ottla.encryption.root.key is not set. It requires key ring {ring} and its root key (last \
+         known fingerprint: {root})",
         directory.display()
     ))
 }

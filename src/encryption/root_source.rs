@@ -20,7 +20,7 @@ use crate::key_error::KeyError;
 const SOURCE_BYTES_MAX: u64 = 16 << 10;
 const COMMAND_TIMEOUT: Duration = Duration::from_secs(60);
 const COMMAND_POLL: Duration = Duration::from_millis(5);
-const HOW: &str = "A root key is 32 random bytes in base64 or hex, as `openssl rand -base64 32` writes them";
+const HOW: &str = "A root key is 32 random bytes in base64 or hex; generate one with `openssl rand -base64 32`";
 
 /// A new random root key, as a source gives it.
 pub fn new_root_key() -> String {
@@ -39,12 +39,11 @@ pub(crate) fn read(source: &str) -> Result<Vec<KeyBytes>, KeyError> {
         }
         Some(("env", name)) => {
             let value = std::env::var_os(name).ok_or_else(|| io::Error::other("it is not set"));
-            (format!("the variable {name}"), value.map(|value| value.into_encoded_bytes()))
+            (format!("the environment variable {name}"), value.map(|value| value.into_encoded_bytes()))
         }
-        Some(("command", command)) => ("the output of the command".to_owned(), run(command, COMMAND_TIMEOUT)),
+        Some(("command", command)) => ("the command output".to_owned(), run(command, COMMAND_TIMEOUT)),
         _ => {
-            let why =
-                "it must say where the key is, and not hold the key itself: file:PATH, env:NAME or command:COMMAND";
+            let why = "expected the key's location, not the key itself: file:PATH, env:NAME or command:COMMAND";
             return Err(unusable(why.into()));
         }
     };
@@ -55,7 +54,7 @@ pub(crate) fn read(source: &str) -> Result<Vec<KeyBytes>, KeyError> {
 /// The keys in a text: at least one. Blanks or commas separate them, and `#` begins a comment.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyBytes>, String> {
     if bytes.len() as u64 > SOURCE_BYTES_MAX {
-        return Err(format!("is too long for keys. {HOW}"));
+        return Err(format!("is too large to be a list of keys. {HOW}"));
     }
     let text = match bytes.strip_prefix(b"\xff\xfe") {
         // Windows PowerShell's `>` writes UTF-16.
@@ -69,10 +68,10 @@ pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyBytes>, String> {
     for (line, number) in text.replace("\r\n", "\n").split(['\n', '\r']).zip(1..) {
         let words = line.split('#').next().unwrap_or_default();
         for word in words.split(|c: char| c.is_whitespace() || c == ',' || c == '\u{feff}').filter(|w| !w.is_empty()) {
-            keys.push(decode(word).ok_or_else(|| format!("has something in line {number} that is no key. {HOW}"))?);
+            keys.push(decode(word).ok_or_else(|| format!("has an invalid key on line {number}. {HOW}"))?);
         }
     }
-    if keys.is_empty() { Err(format!("holds no key. {HOW}")) } else { Ok(keys) }
+    if keys.is_empty() { Err(format!("contains no key. {HOW}")) } else { Ok(keys) }
 }
 
 fn decode(word: &str) -> Option<KeyBytes> {
@@ -117,12 +116,12 @@ pub(crate) fn run(command: &str, timeout: Duration) -> io::Result<Vec<u8>> {
                 rustix::io::ioctl_fionbio(&*output, true)?;
                 return read_bounded(output);
             }
-            (Some(status), _) => return Err(io::Error::other(format!("it failed ({status})"))),
+            (Some(status), _) => return Err(io::Error::other(format!("the command failed ({status})"))),
             (None, _) => std::thread::sleep(COMMAND_POLL),
         }
     }
     // The group may have ended just now.
     let _ = kill_process_group(Pid::from_child(&child), Signal::KILL);
     child.wait()?;
-    Err(io::Error::other(format!("it did not end within {} seconds", timeout.as_secs())))
+    Err(io::Error::other(format!("the command timed out after {} seconds", timeout.as_secs())))
 }

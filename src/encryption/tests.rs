@@ -91,24 +91,24 @@ fn what_is_no_root_key_is_refused_and_never_shown() {
     };
     let source = |source: &str| RootKeys::load(source).unwrap_err().to_string();
     for (refusal, says) in [
-        (file(b"# none\n"), "holds no key"),
-        (file(&HEX.as_bytes()[..32]), "line 1 that is no key"),
-        (file(format!("{HEX}\n{HEX}00").as_bytes()), "line 2 that is no key"),
+        (file(b"# none\n"), "contains no key"),
+        (file(&HEX.as_bytes()[..32]), "invalid key on line 1"),
+        (file(format!("{HEX}\n{HEX}00").as_bytes()), "invalid key on line 2"),
         (file(format!("key={BASE64}").as_bytes()), "openssl rand -base64 32"),
-        (file(&[0xf0; 32]), "no key"),
-        (source("file:/dev/zero"), "too long"),
+        (file(&[0xf0; 32]), "invalid key"),
+        (source("file:/dev/zero"), "too large"),
         (source("file:/no/such/file"), "cannot read the file /no/such/file"),
-        (source("env:OTTLA_NO_SUCH_VARIABLE"), "the variable OTTLA_NO_SUCH_VARIABLE: it is not set"),
-        (source(&format!("command:echo {BASE64}; exit 3")), "it failed (exit status: 3)"),
-        (source(BASE64), "not hold the key itself"),
-        (source(&format!("env:{BASE64}")), "not hold the key itself"),
-        (source(&format!("file:{HEX}")), "not hold the key itself"),
+        (source("env:OTTLA_NO_SUCH_VARIABLE"), "the environment variable OTTLA_NO_SUCH_VARIABLE: it is not set"),
+        (source(&format!("command:echo {BASE64}; exit 3")), "the command failed (exit status: 3)"),
+        (source(BASE64), "not the key itself"),
+        (source(&format!("env:{BASE64}")), "not the key itself"),
+        (source(&format!("file:{HEX}")), "not the key itself"),
     ] {
         assert!(refusal.starts_with("ottla.encryption.root.key: ") && refusal.contains(says), "{refusal}");
         assert!(!refusal.contains(&BASE64[..12]) && !refusal.contains(&HEX[..12]), "{refusal}");
     }
     let hung = root_source::run("sleep 60", Duration::from_millis(10)).unwrap_err();
-    assert!(hung.to_string().contains("did not end"), "{hung}");
+    assert!(hung.to_string().contains("timed out"), "{hung}");
 }
 
 #[test]
@@ -162,7 +162,7 @@ fn a_key_that_is_not_on_disk_is_not_used() {
     let twin = KeyRing::open(&root(), file_place(&path)).unwrap().unwrap();
     ring.prepare(&[(TOPIC, 0)]).unwrap();
     let refusal = twin.prepare(&[(KafkaUuid(8), 0)]).unwrap_err().to_string();
-    assert!(refusal.contains("changed by another process"), "{refusal}");
+    assert!(refusal.contains("modified by another process"), "{refusal}");
     assert_eq!(KeyRing::open(&root(), file_place(&path)).unwrap().unwrap().topics(), [TOPIC]);
 }
 
@@ -174,7 +174,7 @@ fn the_root_key_rotates_although_the_old_one_has_left_its_file() {
     let wrapped = ring.root().wrap(&DataKey::generate(), b"");
     fs::write(folder.path().join("root.key"), "ab".repeat(32)).unwrap();
     let refusal = keys.find_ring(&directories).unwrap_err().to_string();
-    assert!(refusal.contains(&format!("needs the root key with the fingerprint {FINGERPRINT}")), "{refusal}");
+    assert!(refusal.contains(&format!("requires the root key with fingerprint {FINGERPRINT}")), "{refusal}");
     ring.root().reload().and_then(|()| ring.rewrap()).unwrap();
     assert!(!ring.root().is_current(&wrapped) && ring.root().unwrap(&wrapped, b"").is_ok());
     assert_eq!(keys.find_ring(&directories).unwrap().unwrap().note(), ring.note());
@@ -203,9 +203,9 @@ fn a_directory_says_which_keys_it_needs() {
     fs::rename(&path, &kept).unwrap();
     refused(&keys, "is missing");
     fs::write(&path, unhex(GOLDEN_RING)).unwrap();
-    refused(&keys, "is another ring");
+    refused(&keys, "is a different key ring");
     fs::write(&path, &older[..older.len() - 1]).unwrap();
-    refused(&keys, "cannot be opened");
+    refused(&keys, "cannot open the key ring");
     fs::write(&path, older).unwrap();
     refused(&keys, "is an older copy");
     let with_copy = KeySettings { other_rings: vec![kept], ..keys.clone() };

@@ -64,7 +64,7 @@ impl Duties {
         if self.env.now() >= self.retry_at
             && let Err(why) = self.carry_out(image, passes).await
         {
-            tracing::error!(why, "cannot finish erasing records or changing keys, retrying");
+            tracing::error!(why, "cannot complete an erasure or key rotation job, retrying");
             self.retry_at = self.env.now() + FAILED_PAUSE;
         }
         self.report(image).await;
@@ -103,12 +103,14 @@ impl Duties {
                     self.owed.remove(&order.id);
                     self.done.insert(order.id, OrderWork { keys_destroyed, root, ..work });
                 }
-                Err(error) => outcome = Err(format!("order {}: {error}", order.id)),
+                Err(error) => outcome = Err(format!("job {}: {error}", order.id)),
             }
         }
         let (stuck, _) = self.partitions.log_dirs().offline();
         if stuck > 0 && !self.owed.is_empty() {
-            return Err("a data directory is offline: bring it back, or take it out of log.dirs and wipe it".into());
+            return Err(
+                "a data directory is offline: bring it back online, or remove it from log.dirs and wipe it".into()
+            );
         }
         outcome
     }
@@ -139,7 +141,7 @@ impl Duties {
             let was_whole = is_whole();
             hosted.iter().for_each(|partition| partition.note_purged());
             if !was_whole && is_whole() {
-                tracing::info!(topic = %topic.name, "the topic is wholly encrypted on this node");
+                tracing::info!(topic = %topic.name, "the topic is fully encrypted on this node");
             }
         }
         Ok(())
@@ -176,7 +178,7 @@ impl Duties {
         let Some(order) = self.given_up else { return };
         let work = OrderWork { is_given_up: true, ..OrderWork::default() };
         if let Err(error) = self.metadata.report_order_of_tier(order, work).await {
-            tracing::debug!(order, ?error, "cannot report an order to the controller, retrying");
+            tracing::debug!(order, ?error, "cannot report a job to the controller, retrying");
         }
     }
 
@@ -190,12 +192,12 @@ impl Duties {
         }
         while let Some((&order, work)) = self.done.first_key_value() {
             if let Err(error) = self.metadata.report_order(order, work.clone()).await {
-                tracing::debug!(order, ?error, "cannot report an order to the controller, retrying");
+                tracing::debug!(order, ?error, "cannot report a job to the controller, retrying");
                 return;
             }
             if work.places > 0 || !work.root.is_empty() {
                 let (records_removed, keys_destroyed) = (work.records_removed, work.keys_destroyed.len());
-                tracing::info!(order, records_removed, keys_destroyed, "the order is carried out on this node");
+                tracing::info!(order, records_removed, keys_destroyed, "job completed on this node");
             }
             self.done.remove(&order);
         }

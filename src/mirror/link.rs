@@ -90,7 +90,7 @@ impl MirrorLink {
     }
 
     pub async fn change(&self, change: MirrorChange) -> Result<MirrorOutcome, String> {
-        self.parts.metadata.change_mirror(&self.name, change).await.map_err(|why| format!("the controller: {why}"))
+        self.parts.metadata.change_mirror(&self.name, change).await.map_err(|why| format!("controller error: {why}"))
     }
 
     /// `mirror.metadata.refresh.interval.ms`.
@@ -102,7 +102,7 @@ impl MirrorLink {
 impl MirrorStatus {
     pub fn note_unusable(&self, mirror: &str, why: &str) {
         if self.unusable.lock().replace(why.to_owned()).is_none() {
-            tracing::error!(mirror, why, "this broker cannot use the settings of a mirror");
+            tracing::error!(mirror, why, "this broker cannot use the mirror's settings");
         }
     }
 }

@@ -25,7 +25,9 @@ pub async fn carry_out(
     MirrorOrder { mirror, action }: MirrorOrder,
 ) -> Result<Vec<String>, ApiError> {
     if check_topic_name(&mirror).is_err() {
-        return Err(invalid(format!("{mirror:?}: the name of a mirror has 1 to 249 letters, digits, '.', '_' or '-'")));
+        return Err(invalid(format!(
+            "invalid mirror name {mirror:?}: expected 1 to 249 letters, digits, '.', '_' or '-'"
+        )));
     }
     let order = |topics: TopicPatterns, state, is_forced| {
         Ok::<_, ApiError>(MirrorChange::Order { topics: chosen(parts, &mirror, &topics)?, state, is_forced })
@@ -91,14 +93,16 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
     let (image, choice) = (parts.metadata.image(), NameChoice::of_topics(patterns).map_err(invalid)?);
     let definition = MirrorDefinition::of(&image, mirror).unwrap_or_default();
     if definition.state == MirrorState::Stopping {
-        return Err(invalid("the mirror is stopping: wait for that, or end it with --resume".into()));
+        return Err(invalid(
+            "the mirror is stopping: wait for the cutover to finish, or cancel it with --resume".into(),
+        ));
     }
     let settings =
         MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
     let (source, asked) = (settings.client(), TakeoverInquiry { cluster_id: image.cluster_id.to_string() });
     let Takeover { mut topics, deleted, .. } = match source.ask(Destination::Any, &asked).await {
-        Err(why) if why.lacks_facts() => Err("a failback needs a source that runs this release of Ottla".to_owned()),
-        answer => answer.map_err(|why| format!("the source: {}", String::from(why))),
+        Err(why) if why.lacks_facts() => Err("failback requires the source to run this version of Ottla".to_owned()),
+        answer => answer.map_err(|why| format!("cannot query the source: {}", String::from(why))),
     }
     .map_err(invalid)?;
     let is_chosen = |it: &TakenTopic| {
@@ -107,14 +111,14 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
     };
     if let Some(TakenTopic { name, .. }) = deleted.iter().find(|it| is_chosen(it)) {
         return Err(invalid(format!(
-            "the source deleted {name} after it took over. Delete it here too, or leave it out with --exclude"
+            "the source deleted {name} after it took over. Delete it here too, or skip it with --exclude"
         )));
     }
     topics.retain(is_chosen);
     if topics.is_empty() {
         return Err(invalid(
-            "the source has no stopped mirror of these topics. Run the failback on the cluster that was left, after \
-             --stop on the one that took over. --start copies topics that this cluster does not have"
+            "the source has no stopped mirror of these topics. Run --stop on the cluster that took over, then run the \
+             failback on the original cluster. Use --start to copy topics that this cluster does not have"
                 .into(),
         ));
     }
@@ -122,14 +126,16 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
     let local = (parts.client)().ok_or(ErrorCode::BrokerNotAvailable)?;
     let silent = local.ask_all(&asked).await.map_err(|why| invalid(why.into()))?.silent;
     if let Some((node, why)) = silent.first().map(|it| (it.node, &it.why)) {
-        return Err(invalid(format!("a failback needs this release on every broker, and broker {node} fails: {why}")));
+        return Err(invalid(format!(
+            "failback requires this version on every broker, but querying broker {node} failed: {why}"
+        )));
     }
     edit_mirror(&parts.metadata, mirror, MirrorEdit::FailBack(topics)).await
 }
 
 /// The topics of the source that a start takes.
 async fn at_source(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) -> Result<Vec<String>, ApiError> {
-    let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("there is no mirror {mirror:?}"));
+    let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("mirror {mirror:?} does not exist"));
     let definition = MirrorDefinition::of(&parts.metadata.image(), mirror).ok_or_else(unknown)?;
     let settings =
         MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
@@ -137,7 +143,7 @@ async fn at_source(parts: &MirrorParts, mirror: &str, topics: &TopicPatterns) ->
     let view = look(parts, &settings, None).await?;
     if view.cluster_id != definition.cluster_id {
         return Err(invalid(format!(
-            "cluster {} answers, and the mirror copies {}",
+            "the source address belongs to cluster {}, but the mirror copies from cluster {}",
             view.cluster_id, definition.cluster_id
         )));
     }
@@ -152,8 +158,8 @@ async fn look(parts: &MirrorParts, settings: &MirrorSettings, topics: Option<&[&
         view.check_other_cluster(parts, &source).await.map(|()| view)
     };
     let view = env.timeout(SOURCE_TIMEOUT, ask).await;
-    let view = view.unwrap_or_else(|| Err(format!("no answer within {} seconds", SOURCE_TIMEOUT.as_secs())));
-    view.map_err(|why| invalid(format!("broker {} cannot read the source: {why}", parts.partitions.node())))
+    let view = view.unwrap_or_else(|| Err(format!("no response within {} seconds", SOURCE_TIMEOUT.as_secs())));
+    view.map_err(|why| invalid(format!("broker {} cannot read from the source: {why}", parts.partitions.node())))
 }
 
 /// The topics of the mirror that match; `None` for all, also those that are found meanwhile.

@@ -78,7 +78,7 @@ impl MirrorSettings {
         let values = MirrorValues(&source.settings);
         values.check_keys()?;
         let shipped = |path: &str| {
-            let missing = || io::Error::new(io::ErrorKind::NotFound, "the file did not come with the settings");
+            let missing = || io::Error::new(io::ErrorKind::NotFound, "the file was not sent with the mirror settings");
             source.files.get(path).cloned().ok_or_else(missing)
         };
         let security =
@@ -86,12 +86,12 @@ impl MirrorSettings {
         if let Some(key) =
             ["sasl.aws.credentials.file", "sasl.aws.credentials.endpoint"].iter().find(|it| !values.text(it).is_empty())
         {
-            return Err(format!("{key}: a mirror takes no credentials from a file or an address that it names"));
+            return Err(format!("{key}: a mirror cannot read credentials from a custom file or endpoint"));
         }
         let variable = |name: &str| config.cloud_variable(name).map(str::to_owned);
         let connector = with_iam_login(Connector::new(env, &security), &source.settings, &variable, true)?;
         if security.reads_files() {
-            return Err("sasl.oauthbearer: a mirror takes no token or assertion from a file".into());
+            return Err("sasl.oauthbearer: a mirror cannot read a token or assertion from a file".into());
         }
         let choice = |what: &str| {
             NameChoice::new(what, &values.list(&format!("{what}.include")), &values.list(&format!("{what}.exclude")))
@@ -143,7 +143,7 @@ impl MirrorValues<'_> {
         let is_known = |key: &&String| ClientSettings::takes(key) || KEYS.iter().any(|(known, _)| known == key);
         let Some(key) = self.0.keys().find(|key| !is_known(key)) else { return Ok(()) };
         let known = KEYS.map(|(key, _)| key).join(", ");
-        Err(format!("{key:?} is no setting of a mirror. It has security.protocol, sasl.*, ssl.*, {known}"))
+        Err(format!("unknown mirror setting {key:?}. Valid settings: security.protocol, sasl.*, ssl.*, {known}"))
     }
 
     fn text(&self, key: &str) -> &str {
@@ -200,15 +200,16 @@ mod tests {
     async fn no_file_of_the_broker_is_read() {
         let iam = "security.protocol=SASL_SSL\nsasl.mechanism=AWS_MSK_IAM\nsasl.aws.credentials=file";
         assert!(
-            refusal(&format!("{iam}\nsasl.aws.credentials.file=/keys")).contains("takes no credentials from a file")
+            refusal(&format!("{iam}\nsasl.aws.credentials.file=/keys"))
+                .contains("cannot read credentials from a custom file")
         );
         let store = format!("security.protocol=SSL\nssl.truststore.location={}/lib.rs", env!("CARGO_MANIFEST_DIR"));
-        assert!(refusal(&store).contains("did not come with the settings"));
+        assert!(refusal(&store).contains("was not sent with the mirror settings"));
         let token = "security.protocol=SASL_PLAINTEXT\nsasl.mechanism=OAUTHBEARER\n\
                      sasl.jaas.config=org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule required;\n\
                      sasl.login.callback.handler.class=\
                      org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginCallbackHandler\n\
                      sasl.oauthbearer.token.endpoint.url=file:///token";
-        assert!(refusal(token).contains("no token or assertion from a file"), "{}", refusal(token));
+        assert!(refusal(token).contains("cannot read a token or assertion from a file"), "{}", refusal(token));
     }
 }

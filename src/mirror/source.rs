@@ -49,7 +49,7 @@ impl SourceView {
         let view = SourceView::ask(source, topics).await?;
         if view.cluster_id != link.cluster_id {
             let (found, wanted) = (&view.cluster_id, &link.cluster_id);
-            return Err(format!("cluster {found:?} answers at the address of the source, not {wanted}"));
+            return Err(format!("the source address belongs to cluster {found:?}, expected {wanted}"));
         }
         view.check_other_cluster(&link.parts, source).await.map(|()| view)
     }
@@ -60,7 +60,7 @@ impl SourceView {
             return Ok(());
         }
         match source.ask(Destination::Any, &MembershipInquiry { incarnation: parts.metadata.incarnation().0 }).await {
-            Ok(true) => Err("the address of the source leads to this cluster itself".into()),
+            Ok(true) => Err("the source address points to this cluster itself".into()),
             Err(error) if !error.lacks_facts() => Err(error.into()),
             _ => Ok(()),
         }

@@ -56,7 +56,7 @@ impl DirectoryReports {
             }
             Ok(answers) => {
                 for (assignment, refused) in assignments.iter().zip(&answers).filter(|(_, answer)| answer.is_err()) {
-                    tracing::debug!(?assignment, ?refused, "the controller refused the directory of a replica");
+                    tracing::debug!(?assignment, ?refused, "the controller rejected a replica's directory assignment");
                 }
                 // If the next image still has the wrong directory, the reconciler reports the partition again.
                 Vec::new()

@@ -182,7 +182,7 @@ impl<'a> DiskCare<'a> {
             None => return Ok(Vec::new()),
         }
         self.health().work_added.send_replace(());
-        skipped.await.unwrap_or_else(|_| Err("the replica is gone, or another order has replaced this one".into()))
+        skipped.await.unwrap_or_else(|_| Err("the replica was removed, or another request superseded this one".into()))
     }
 
     /// Waits until the node has to restart to rebuild a damaged index, and returns the reason.
@@ -249,7 +249,7 @@ async fn scrub(env: Env, directory: Arc<DataDir>, partitions: Partitions, config
                 }
             }
             Err(failure) => {
-                tracing::debug!(path = %directory.path.display(), reason = failure.0, "a step of the scrubber failed");
+                tracing::debug!(path = %directory.path.display(), reason = failure.0, "scrubber step failed");
                 env.sleep(PAUSE).await;
             }
         }

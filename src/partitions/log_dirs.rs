@@ -153,7 +153,7 @@ impl LogDirs {
         // The sender lives in `self`: waiting cannot fail.
         let _ = all_failed.wait_for(|&all| all).await;
         let paths: Vec<String> = self.paths().map(|(_, path)| path.display().to_string()).collect();
-        format!("log.dirs: every data directory has failed ({})", paths.join(", "))
+        format!("log.dirs: all data directories have failed ({})", paths.join(", "))
     }
 
     /// Group commits (one sync each) since the start.

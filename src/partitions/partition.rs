@@ -343,7 +343,7 @@ impl Partition {
         for failure in self.release().into_iter().filter_map(|log| log.destroy().err()) {
             tracing::warn!(
                 partition = %self.name(), %failure,
-                "cannot delete the log of a deleted partition, it stays until restart"
+                "cannot delete the log of a deleted partition, keeping it until restart"
             );
         }
     }

@@ -324,7 +324,7 @@ impl Reconciler {
         settings: &Arc<TopicSettings>,
     ) -> Partition {
         let StoredLogs { log, future, replaced, obsolete, unknown } = self.stored_logs_of(id, registration);
-        destroy(obsolete, "the log was replaced, or is an unfinished copy");
+        destroy(obsolete, "the log was replaced or is an incomplete copy");
         let assigned = registration.directory(self.partitions.node());
         if log.is_none() && self.set_aside.iter().any(|it| *it == assigned || directory::is_reserved(assigned)) {
             self.missing_logs.insert(id);
@@ -455,7 +455,7 @@ fn destroy(logs: Vec<PartitionLog>, why: &str) {
         let id = log.id();
         tracing::info!(log = ?id, why, "deleting partition log");
         if let Err(failure) = log.destroy() {
-            tracing::warn!(log = ?id, %failure, "cannot delete an obsolete partition log, it stays until restart");
+            tracing::warn!(log = ?id, %failure, "cannot delete an obsolete partition log, keeping it until restart");
         }
     }
 }

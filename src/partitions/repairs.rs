@@ -213,7 +213,7 @@ impl Repairs {
             // The operator may have stopped waiting.
             let _ = outcome.send(skipped);
         } else if failure.is_none() {
-            tracing::info!(?partition, "replica is repaired");
+            tracing::info!(?partition, "replica repaired");
         }
         if let Some(RepairFailure { reason, .. }) = failure.as_ref().filter(|_| !job.is_retry) {
             let offsets = describe_offsets(&job.unreadable());
@@ -302,7 +302,7 @@ impl Repairs {
         let is_applied = self.env.timeout(RESIGN_TIMEOUT, self.partitions.reconciled_to(end)).await.is_some();
         let is_emptied = resigned == [true] && is_applied && repair.empty_log().await.is_ok();
         if is_emptied {
-            tracing::warn!(?partition, "replica cannot be repaired in place, fetching all of it again");
+            tracing::warn!(?partition, "replica cannot be repaired in place, re-replicating it in full");
             self.health().counters.rebuilt_replicas.fetch_add(1, Ordering::Relaxed);
         }
         is_emptied
@@ -354,7 +354,7 @@ impl Repairs {
         match self.env.priority_blocking(settle).await {
             Ok(true) => {}
             Ok(false) => self.partitions.log_dirs().set_aside.lock().retain(|id| *id != self.directory.id),
-            Err(error) => tracing::debug!(%error, "cannot delete the records that were set aside"),
+            Err(error) => tracing::debug!(%error, "cannot delete the damaged records that were moved aside"),
         }
     }
 }

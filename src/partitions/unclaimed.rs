@@ -35,7 +35,7 @@ pub(super) fn report(kept: &Logs, log_dirs: &LogDirs) {
     let before = log_dirs.unclaimed.swap(kept.len(), Ordering::Relaxed);
     if kept.is_empty() {
         if before > 0 {
-            tracing::info!("no stray partition logs are left");
+            tracing::info!("no stray partition logs remain");
         }
         return;
     }
@@ -45,7 +45,7 @@ pub(super) fn report(kept: &Logs, log_dirs: &LogDirs) {
         partitions = kept.len(),
         bytes,
         first = named.join(", "),
-        "data directories hold logs of partitions that the cluster metadata does not know; they are kept, and served \
-         again when their topic is back. Was a data directory replaced, or restored from an old copy?"
+        "found stray logs of partitions that are not in the cluster metadata; they are kept and will be served if \
+         their topic reappears. Check whether a data directory was replaced or restored from an old copy"
     );
 }

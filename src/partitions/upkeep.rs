@@ -44,7 +44,7 @@ impl StorageUpkeep {
                 Ok(true) => Duration::ZERO,
                 Err(failure) if !directory.engine().is_closed() => {
                     let (directory, reason) = (directory.path.display(), failure.0);
-                    tracing::warn!(%directory, reason, "cannot seal files or reclaim disk space, retrying");
+                    tracing::warn!(%directory, reason, "storage maintenance failed, retrying");
                     (2 * pause).clamp(PAUSE, FAILED_PAUSE_MAX)
                 }
                 _ => PAUSE,

@@ -220,17 +220,17 @@ impl EndMarker {
             return Ok(None);
         }
         let records = record::records(batch)?;
-        let marker = records.first().ok_or(BatchError::Record("a control batch without a record"))?;
+        let marker = records.first().ok_or(BatchError::Record("control batch has no records"))?;
         // Key: version, kind. Later versions may append fields, so only the start is read.
         let key = marker.key.as_deref().and_then(|key| key.first_chunk::<4>());
-        let &[_, _, kind @ ..] = key.ok_or(BatchError::Record("a control record without a kind"))?;
+        let &[_, _, kind @ ..] = key.ok_or(BatchError::Record("control record has no type"))?;
         let committed = match i16::from_be_bytes(kind) {
             0 => false,
             1 => true,
             _ => return Ok(None),
         };
         let value = marker.value.as_deref().and_then(|value| value.first_chunk::<6>());
-        let &[_, _, epoch @ ..] = value.ok_or(BatchError::Record("a marker without a coordinator epoch"))?;
+        let &[_, _, epoch @ ..] = value.ok_or(BatchError::Record("transaction marker has no coordinator epoch"))?;
         Ok(Some(EndMarker { committed, coordinator_epoch: i32::from_be_bytes(epoch) }))
     }
 }

@@ -38,13 +38,13 @@ impl BatchError {
 impl fmt::Display for BatchError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            BatchError::Truncated => f.write_str("The record batch ends early"),
-            BatchError::Length(length) => write!(f, "The record batch has an impossible length {length}"),
+            BatchError::Truncated => f.write_str("The record batch is truncated"),
+            BatchError::Length(length) => write!(f, "The record batch has an invalid length of {length}"),
             BatchError::Magic(magic) => write!(f, "The record batch has magic {magic} instead of 2"),
             BatchError::Codec(id) => write!(f, "Unknown compression type id: {id}"),
             BatchError::Record(what) => write!(f, "Invalid record: {what}"),
             BatchError::Compression(what) => write!(f, "Failed to decompress record stream: {what}"),
-            BatchError::TooLarge => f.write_str("The record batch is too large once decompressed"),
+            BatchError::TooLarge => f.write_str("The decompressed record batch is too large"),
         }
     }
 }

@@ -199,7 +199,7 @@ pub(super) fn with_reader<T>(
         }),
         Codec::Zstd => {
             let Some(mut context) = ZSTD.take().or_else(DCtx::try_create) else {
-                return Err(broken("no memory for a zstd context"));
+                return Err(broken("cannot allocate a zstd context"));
             };
             let result = run(&mut zstd::stream::read::Decoder::with_context(data, &mut context));
             ZSTD.set(Some(context));
@@ -237,7 +237,7 @@ fn invalid(reason: impl Into<String>) -> io::Error {
 }
 
 fn truncated() -> io::Error {
-    invalid("compressed data ends early")
+    invalid("compressed data is truncated")
 }
 
 fn gzip(level: Option<i32>) -> flate2::write::GzEncoder<Vec<u8>> {
@@ -383,10 +383,10 @@ impl<'a> BlockReader<'a> {
                 }
                 let data = take(&mut self.rest, (size & !LZ4_STORED) as usize)?;
                 if block_checksums && u32::from_le_bytes(array(&mut self.rest)?) != xxh32(data) {
-                    return Err(invalid("the checksum of an LZ4 block is wrong"));
+                    return Err(invalid("LZ4 block checksum mismatch"));
                 }
                 if data.len() > block_bytes_max {
-                    return Err(invalid("an LZ4 block is larger than its frame allows"));
+                    return Err(invalid("LZ4 block exceeds the frame's maximum block size"));
                 }
                 if size & LZ4_STORED != 0 {
                     self.block.clear();
@@ -402,7 +402,7 @@ impl<'a> BlockReader<'a> {
     fn unsnap(&mut self, data: &[u8]) -> io::Result<usize> {
         let length = snap::raw::decompress_len(data)?;
         if length > data.len().saturating_mul(SNAPPY_EXPANSION_MAX) || length > DECODED_BYTES_MAX {
-            return Err(invalid("a snappy block claims an impossible size"));
+            return Err(invalid("snappy block declares an invalid size"));
         }
         self.block.resize(length, 0);
         Ok(snap::raw::Decoder::new().decompress(data, &mut self.block[..])?)
@@ -456,14 +456,14 @@ fn lz4_framing(rest: &mut &[u8]) -> io::Result<Framing> {
     let [flags, sizes] = array(rest)?;
     // Version 1 in the top bits; the reserved bit and the dictionary bit must be clear.
     if flags & 0b1100_0011 != 0b0100_0000 || sizes & 0b1000_1111 != 0 {
-        return Err(invalid("an LZ4 frame of an unknown version"));
+        return Err(invalid("unsupported LZ4 frame version"));
     }
     if flags & 0b0010_0000 == 0 {
         return Err(invalid("LZ4 blocks must be independent of each other"));
     }
     let size_code = sizes >> 4;
     if size_code < 4 {
-        return Err(invalid("an LZ4 frame with an unknown block size"));
+        return Err(invalid("unsupported LZ4 block size"));
     }
     if flags & 0b0000_1000 != 0 {
         take(rest, 8)?;
@@ -471,7 +471,7 @@ fn lz4_framing(rest: &mut &[u8]) -> io::Result<Framing> {
     let covered = described.get(..described.len() - rest.len()).unwrap_or_default();
     let [checksum] = array(rest)?;
     if (xxh32(covered) >> 8) as u8 != checksum {
-        return Err(invalid("the checksum of an LZ4 frame header is wrong"));
+        return Err(invalid("LZ4 frame header checksum mismatch"));
     }
     let block_bytes_max = 1 << (8 + 2 * usize::from(size_code));
     let (block_checksums, content_checksum) = (flags & 0b0001_0000 != 0, flags & 0b0000_0100 != 0);
@@ -625,7 +625,7 @@ mod tests {
         // Behind the header of 7 bytes: the first block's size, the block, its checksum.
         let size = u32::from_le_bytes(frame[7..11].try_into().unwrap()) & !LZ4_STORED;
         frame[11 + size as usize] ^= 1;
-        assert_eq!(decompress(Codec::Lz4, &frame, 1 << 20), Err(broken("the checksum of an LZ4 block is wrong")));
+        assert_eq!(decompress(Codec::Lz4, &frame, 1 << 20), Err(broken("LZ4 block checksum mismatch")));
     }
 
     #[test]

@@ -61,13 +61,13 @@ impl<'a> LongSnappy<'a> {
             (2, bits) => (bits + 1, Some(self.number(2)?)),
             (_, bits) => (bits + 1, Some(self.number(4)?)),
         };
-        self.missing = self.missing.checked_sub(length).ok_or_else(|| broken("is longer than it says"))?;
+        self.missing = self.missing.checked_sub(length).ok_or_else(|| broken("exceeds its declared length"))?;
         let Some(distance) = distance else {
             self.literal = self.take(length)?;
             return Ok(());
         };
         if !(1..=self.decoded.len().min(HISTORY_BYTES)).contains(&distance) {
-            return Err(broken("copies from too far back"));
+            return Err(broken("has an out-of-range copy offset"));
         }
         // A copy may overlap what it writes.
         let (from, end) = (self.decoded.len() - distance, self.decoded.len() + length);
@@ -84,7 +84,7 @@ impl<'a> LongSnappy<'a> {
     }
 
     fn take(&mut self, bytes: usize) -> io::Result<&'a [u8]> {
-        self.rest.split_off(..bytes).ok_or_else(|| broken("ends early"))
+        self.rest.split_off(..bytes).ok_or_else(|| broken("is truncated"))
     }
 }
 
@@ -100,5 +100,5 @@ impl Read for LongSnappy<'_> {
 }
 
 fn broken(what: &str) -> io::Error {
-    io::Error::new(io::ErrorKind::InvalidData, format!("a snappy block {what}"))
+    io::Error::new(io::ErrorKind::InvalidData, format!("snappy block {what}"))
 }

@@ -71,8 +71,8 @@ pub fn check_entry(entry: &[u8]) -> bool {
 
 /// CRC, magic, attributes and two lengths: a message of v0 without key and value.
 const MESSAGE_BYTES_MIN: usize = 14;
-const CUT_SHORT: BatchError = BatchError::Record("a message of an old format ends early");
-const BAD_OFFSETS: BatchError = BatchError::Record("the offsets in a message of an old format are impossible");
+const CUT_SHORT: BatchError = BatchError::Record("legacy message is truncated");
+const BAD_OFFSETS: BatchError = BatchError::Record("legacy message has invalid offsets");
 
 /// The message of one entry.
 struct OldMessage<'a> {
@@ -97,14 +97,14 @@ impl<'a> OldMessage<'a> {
             return Err(BatchError::Magic(magic));
         }
         if !old_crc_matches(entry) {
-            return Err(BatchError::Record("a message of an old format has a wrong CRC"));
+            return Err(BatchError::Record("legacy message has an invalid CRC"));
         }
         let id = bits & attributes::CODEC;
         let codec = Codec::from_id(id).filter(|codec| *codec != Codec::Zstd).ok_or(BatchError::Codec(id))?;
         let timestamp = if magic == 0 { NO_TIMESTAMP } else { i64::from_be_bytes(take(&mut rest)?) };
         let (key, value) = (field(&mut rest)?, field(&mut rest)?);
         if !rest.is_empty() {
-            return Err(BatchError::Record("bytes are left over behind a message of an old format"));
+            return Err(BatchError::Record("legacy message has trailing bytes"));
         }
         let log_append_time = magic == 1 && bits & attributes::LOG_APPEND_TIME != 0;
         Ok(OldMessage { offset, magic, codec, log_append_time, timestamp, key, value })
@@ -112,7 +112,7 @@ impl<'a> OldMessage<'a> {
 
     /// The entries in the value of a compressed message.
     fn decompress(&self) -> Result<Bytes, BatchError> {
-        let value = self.value.ok_or(BatchError::Record("a compressed message has no value"))?;
+        let value = self.value.ok_or(BatchError::Record("compressed message has no value"))?;
         if (self.magic, self.codec) == (0, Codec::Lz4) {
             return compression::decompress(self.codec, &compression::with_lz4_header_mended(value), DECODED_BYTES_MAX);
         }
@@ -149,7 +149,7 @@ fn convert(entry: &[u8], leader_epoch: LeaderEpoch) -> Result<Bytes, BatchError>
         rest = &rest[inner.len()..];
         let OldMessage { offset, magic, codec, timestamp, key, value, .. } = OldMessage::read(inner)?;
         if magic != outer.magic || codec != Codec::None {
-            return Err(BatchError::Record("a compressed message holds one that is compressed or has another format"));
+            return Err(BatchError::Record("inner message is compressed or has a different magic than its wrapper"));
         }
         let timestamp = if outer.log_append_time { outer.timestamp } else { timestamp };
         let (first_offset, first_timestamp) = *first.get_or_insert((offset, timestamp));
@@ -160,7 +160,7 @@ fn convert(entry: &[u8], leader_epoch: LeaderEpoch) -> Result<Bytes, BatchError>
         body.write(&record)?;
         (last_delta, max_timestamp, records_count) = (offset_delta, max_timestamp.max(timestamp), records_count + 1);
     }
-    let (first_offset, base_timestamp) = first.ok_or(BatchError::Record("a compressed message holds none"))?;
+    let (first_offset, base_timestamp) = first.ok_or(BatchError::Record("compressed message has no inner messages"))?;
     let base_offset = if outer.magic == 0 { first_offset } else { outer.offset.saturating_sub(i64::from(last_delta)) };
     let last_offset_delta = delta(base_offset, outer.offset).filter(|delta| base_offset >= 0 && *delta >= last_delta);
     let header = BatchHeader {

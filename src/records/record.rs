@@ -192,11 +192,11 @@ fn decoded(header: &BatchHeader, batch: &Bytes) -> Result<Bytes, BatchError> {
 
 /// Length, attributes, two deltas, two field lengths and the header count take a byte each.
 const RECORD_BYTES_MIN: usize = 7;
-const CUT_SHORT: BatchError = BatchError::Record("the records end early");
-const LEFT_OVER: BatchError = BatchError::Record("bytes are left over after the last record");
-const BAD_VARINT: BatchError = BatchError::Record("a varint is too long");
-const BAD_LENGTH: BatchError = BatchError::Record("a length is negative");
-const BAD_RECORD_LENGTH: BatchError = BatchError::Record("the length of a record disagrees with its fields");
+const CUT_SHORT: BatchError = BatchError::Record("record data is truncated");
+const LEFT_OVER: BatchError = BatchError::Record("trailing bytes after the last record");
+const BAD_VARINT: BatchError = BatchError::Record("varint is too long");
+const BAD_LENGTH: BatchError = BatchError::Record("negative length");
+const BAD_RECORD_LENGTH: BatchError = BatchError::Record("record length does not match its fields");
 
 fn walk(
     mut source: impl Source,

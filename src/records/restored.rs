@@ -91,14 +91,14 @@ fn check_header(header: &BatchHeader, bytes: &[u8]) -> Result<(), BatchError> {
         return Err(BatchError::Magic(header.magic));
     }
     if !crc_matches(bytes) {
-        return Err(BatchError::Record("the checksum of the batch is wrong"));
+        return Err(BatchError::Record("batch checksum mismatch"));
     }
     if !(0..=BASE_OFFSET_MAX).contains(&header.base_offset) || header.last_offset_delta < 0 || header.records_count < 0
     {
-        return Err(BatchError::Record("a restored batch has impossible offsets"));
+        return Err(BatchError::Record("restored batch has invalid offsets"));
     }
     if header.attributes & !KEPT_ATTRIBUTES != 0 || header.has_producer() {
-        return Err(BatchError::Record("a restored batch has a producer, or belongs to a transaction"));
+        return Err(BatchError::Record("restored batch has a producer ID or is transactional"));
     }
     Ok(())
 }
@@ -111,5 +111,5 @@ fn check_records(header: &BatchHeader, bytes: &[u8], decoded_bytes_max: usize) -
         before = glance.offset_delta;
         ControlFlow::Continue(())
     })?;
-    if in_order { Ok(()) } else { Err(BatchError::Record("the offsets of a restored batch are out of order")) }
+    if in_order { Ok(()) } else { Err(BatchError::Record("restored batch has out-of-order offsets")) }
 }

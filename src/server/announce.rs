@@ -16,7 +16,7 @@ fn warn_of_open_listeners(config: &Config) {
     for ListenerSetting { name, protocol, .. } in config.listeners().iter().filter(|listener| !is_local(listener)) {
         match (protocol.has_sasl(), protocol.has_tls()) {
             (false, false) => tracing::warn!(
-                "listener {name} has no TLS and no authentication: every client that reaches it is User:ANONYMOUS"
+                "listener {name} has no TLS and no authentication: all clients connect as User:ANONYMOUS"
             ),
             (true, false) => {
                 tracing::warn!("listener {name} has no TLS: SASL passwords and tokens are sent unencrypted");
@@ -42,16 +42,18 @@ pub(super) fn announce(server: &Server, warnings: &[String], data: &[PathBuf], c
     warn_of_open_listeners(&config);
     match server.metrics_address {
         Some(address) => {
-            tracing::info!("metrics on http://{address}/metrics, health on /health/live, ready, caught-up and may-stop")
+            tracing::info!(
+                "metrics on http://{address}/metrics, health checks on /health/live, ready, caught-up, may-stop"
+            )
         }
         None => tracing::info!("metrics are disabled (ottla.metrics.listener)"),
     }
     server.web.announce();
     if config.broker().ottla_sync_before_ack {
-        tracing::info!("an acknowledged record (acks=1 or all) is on disk, synced");
+        tracing::info!("records are synced to disk before they are acknowledged (acks=1 or all)");
     } else {
         tracing::warn!(
-            "ottla.sync.before.ack=false: acknowledged records survive a crash of this process, not of the machine"
+            "ottla.sync.before.ack=false: acknowledged records survive a process crash, but not a machine crash"
         );
     }
     if config.has_role("broker") {

@@ -70,7 +70,9 @@ impl BackupSource {
         let failed_since = self.directories.iter().filter(|directory| directory.engine().failure().is_some()).count();
         match self.lost + failed_since {
             0 => {}
-            offline => return Err(failed(&format!("{offline} data directories are offline and would be missing"))),
+            offline => {
+                return Err(failed(&format!("the backup would be incomplete (offline data directories: {offline})")));
+            }
         }
         let begun_ms = env.wall_ms();
         backups::prepare(to).map_err(|e| failed(&e))?;

@@ -43,7 +43,7 @@ async fn report_usage(services: Arc<Services>) {
         let (usage, replicas) = env.blocking(measure).await;
         let pause = REPORT_INTERVAL + Duration::from_millis(replicas as u64);
         if let Err(why) = services.metadata.report_usage(usage).await {
-            tracing::debug!(%why, "the usage of the disks cannot be reported");
+            tracing::debug!(%why, "cannot report disk usage");
         }
         // A new controller knows nothing yet.
         if env.timeout(pause, images.wait_for(|image| image.controller != controller)).await.is_some() {

@@ -34,14 +34,14 @@ impl ConsolePort {
         let (wanted, is_set) = (&config.broker().ottla_console_listener, config.is_set(KEY));
         let Some(address) = HttpAddress::parse(wanted).filter(|_| is_set || takes_default) else { return Ok(None) };
         if !config.has_role("broker") {
-            is_set.then(|| tracing::info!("{KEY} opens no port: this node is no broker"));
+            is_set.then(|| tracing::info!("{KEY} is ignored: this node is not a broker"));
             return Ok(None);
         }
         let mut listener = match WebListener::bind(services, &address, "ottla-console").await {
             Ok(listener) => listener,
             Err(why) if is_set => return Err(format!("{KEY}={wanted}: {why}")),
             Err(why) => {
-                tracing::warn!("{KEY}={wanted}: {why}; the broker starts without the console");
+                tracing::warn!("{KEY}={wanted}: {why}; starting without the console");
                 return Ok(None);
             }
         };
@@ -93,11 +93,11 @@ fn check_open(config: &Config, host: &str, bound: SocketAddr) -> Result<(), Stri
     let lends = |name: &str| named.is_empty() || named.iter().any(|one| one.to_uppercase() == name);
     let is_as_open = config.listeners().iter().any(|one| !one.controller && lends(&one.name) && covers(&one.host));
     if !is_as_open && !config.broker().ottla_console_anonymous_enable {
-        return Err("the console would take anyone on an address where no Kafka listener does. Give the listeners a \
-                    login, use 127.0.0.1, or set ottla.console.anonymous.enable=true"
+        return Err("the console would allow anonymous access on an address where no Kafka listener does. Enable \
+             authentication on the listeners, use 127.0.0.1, or set ottla.console.anonymous.enable=true"
             .into());
     }
-    tracing::warn!("the console has no authentication: every browser that reaches {bound} is User:ANONYMOUS");
+    tracing::warn!("the console has no authentication: anyone who can reach {bound} acts as User:ANONYMOUS");
     Ok(())
 }
 

@@ -92,7 +92,9 @@ impl Disks {
             && surveys.iter().any(|(_, survey)| is_known(survey))
         {
             let shown = lost.path.display();
-            return Err(format!("log.dirs: {shown} cannot be read, and must hold this node's metadata").into());
+            return Err(
+                format!("log.dirs: cannot read {shown}, and no other directory contains this node's metadata").into()
+            );
         }
         let is_new_home = surveys.iter().any(|(index, survey)| *index == home && !survey.has_metadata);
         let mut locked = Vec::new();
@@ -129,7 +131,9 @@ impl Disks {
         lost.sort_by_key(|lost| lost.index);
         // The metadata is encrypted only now that the directories keep older programs out.
         let metadata = early.map_or_else(opened, Ok).and_then(|store| {
-            store.with_ring(ring.as_ref()).map_err(|why| format!("the metadata in {}: {why}", paths[home].display()))
+            store
+                .with_ring(ring.as_ref())
+                .map_err(|why| format!("cannot open the metadata in {}: {why}", paths[home].display()))
         });
         let metadata = metadata.inspect_err(|_| close(&directories))?;
         let snapshot_log_bytes = ottla_metadata::SNAPSHOT_LOG_BYTES;
@@ -174,7 +178,7 @@ fn open_records(
 fn with_ring(directory: DataDir, ring: Option<&KeyRing>) -> Result<Arc<DataDir>, String> {
     let usable = match ring {
         Some(ring) => directory.use_key_ring(ring).map_err(|failure| failure.0),
-        None if directory.is_encrypted() => Err("it is encrypted, and ottla.encryption.root.key is not set".into()),
+        None if directory.is_encrypted() => Err("it is encrypted, but ottla.encryption.root.key is not set".into()),
         None => Ok(()),
     };
     if let Err(why) = usable {
@@ -192,7 +196,7 @@ pub(super) fn close(directories: &[Arc<DataDir>]) {
 }
 
 fn lose(index: usize, path: &Path, lock: Option<LockedDir>, why: &str) -> LostDir {
-    tracing::error!(path = %path.display(), reason = why, "log directory is offline, and so are its partitions");
+    tracing::error!(path = %path.display(), reason = why, "log directory and its partitions are offline");
     LostDir { index, path: path.to_owned(), lock }
 }
 
@@ -208,16 +212,16 @@ fn metadata_home(
         let path = shown(*index);
         if let Some(file) = &survey.of_kafka {
             return Err(format!(
-                "log.dirs: {path} holds data of Apache Kafka ({}). Nothing was changed. Give ottla a directory of its \
-                 own, and copy the data there: `ottla import {path} --data-dir DIR` if Kafka is stopped, or `ottla \
-                 cluster-mirrors` while it runs.",
+                "log.dirs: {path} contains Apache Kafka data ({}). Nothing was changed. Use a separate directory for \
+                 Ottla and copy the data into it: with `ottla import {path} --data-dir DIR` if Kafka is stopped, or \
+                 with `ottla cluster-mirrors` if it is running.",
                 file.display()
             ));
         }
         if paths[*index].join(UNFINISHED_IMPORT).exists() {
             return Err(format!(
-                "log.dirs: {path} holds an import that has not finished. Nothing was changed. Wait for `ottla \
-                 import` or `ottla restore-cluster`, or run it again."
+                "log.dirs: {path} contains an unfinished import. Nothing was changed. Wait for `ottla import` or \
+                 `ottla restore-cluster` to finish, or run it again."
             ));
         }
     }
@@ -225,8 +229,8 @@ fn metadata_home(
     match (homes.next(), homes.next()) {
         (Some(one), Some(other)) => {
             return Err(format!(
-                "log.dirs: {} and {} both hold the metadata of a node (the folder metadata), and only one of them is \
-                 current. Nothing was changed. Move the other one's folder metadata out of its data directory.",
+                "log.dirs: {} and {} both contain a metadata subdirectory, but only one can be current. Nothing was \
+                 changed. Move the outdated metadata subdirectory out of its data directory.",
                 shown(one),
                 shown(other)
             ));
@@ -243,17 +247,17 @@ fn metadata_home(
             .collect();
         let hint = if empty.is_empty() { String::new() } else { format!(" ({})", empty.join(", ")) };
         return Err(format!(
-            "log.dirs: {} holds records, but no directory holds this node's metadata{hint}. Nothing was changed. Is a \
-             disk not mounted, or a directory missing in log.dirs? {UNCLEAN_START}",
+            "log.dirs: {} contains records, but no directory contains this node's metadata{hint}. Nothing was changed. \
+             Check that all disks are mounted and listed in log.dirs. {UNCLEAN_START}",
             shown(index)
         ));
     }
-    surveys.first().map(|(index, _)| *index).ok_or_else(|| "log.dirs: no directory can be read".to_owned())
+    surveys.first().map(|(index, _)| *index).ok_or_else(|| "log.dirs: none of the directories can be read".to_owned())
 }
 
 /// The advice for an operator whose missing data is lost for good.
-pub(super) const UNCLEAN_START: &str = "If it is lost for good, ottla.unclean.start.enable=true starts with what is \
-                                        left, and deletes nothing.";
+pub(super) const UNCLEAN_START: &str = "If the data is permanently lost, set ottla.unclean.start.enable=true to start \
+     with what remains; this deletes nothing.";
 
 /// Writes the identity of a directory that has none, and creates the folders that a crash must not take back.
 fn identify(
@@ -279,16 +283,16 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
     env.thread("ottla-open", move || {
         let store = RocksMetaStore::open(&path).or_else(|failure| match unclean {
             true => {
-                tracing::error!(%failure, "the metadata is damaged: starting with the part that can be read");
+                tracing::error!(%failure, "the metadata is damaged, starting with the readable part");
                 RocksMetaStore::open_unchecked(&path)
             }
             false => Err(failure),
         });
         let store = store.map_err(|failure| {
             format!(
-                "the metadata of this node cannot be read: {}: {failure}. Without it topics, settings and votes would \
-                 be forgotten. Nothing was changed. Put the file back from a copy, restore a backup (ottla restore), \
-                 or, if other controllers have everything, empty and format the directory. {UNCLEAN_START}",
+                "cannot read this node's metadata: {}: {failure}. Starting without it would lose topics, settings and \
+                 quorum votes. Nothing was changed. Restore the file from a copy, restore a backup (ottla restore), \
+                 or, if other controllers have all the metadata, empty and format the directory. {UNCLEAN_START}",
                 path.display()
             )
         });
@@ -312,7 +316,7 @@ fn agree(
         let shown = directory.path.display();
         if identity.node_id != settings.node_id {
             let (theirs, ours) = (identity.node_id, settings.node_id);
-            return Err(format!("node.id={ours}: {shown} belongs to node {theirs} (its meta.properties says so)"));
+            return Err(format!("node.id={ours}: {shown} belongs to node {theirs} according to its meta.properties"));
         }
         if cluster.is_some_and(|cluster| cluster != identity.cluster_id) {
             return Err(format!("log.dirs: {shown} belongs to another cluster ({})", identity.cluster_id));
@@ -323,8 +327,8 @@ fn agree(
         Some(id) => Ok(ClusterId::new(id)),
         None if !new.has_peers => Ok(env.random_uuid().into()),
         None => Err(format!(
-            "log.dirs: {} is empty, and this is one node of several: format it with the id of the cluster (ottla \
-             storage format --cluster-id) or set CLUSTER_ID, such as {}",
+            "log.dirs: {} is empty and this node is part of a multi-node cluster: format it with the cluster ID (ottla \
+             storage format --cluster-id) or set CLUSTER_ID, for example to {}",
             locked.first().map(|(_, directory)| directory.path.display().to_string()).unwrap_or_default(),
             env.random_uuid()
         )),

@@ -24,7 +24,7 @@ pub(super) async fn add(
     let (of_task, store, users, features) =
         (env.clone(), store.clone(), config.first_users().to_vec(), features.to_vec());
     let written = env.blocking(move || write(&of_task, &*store, &users, &features)).await;
-    written.map_err(|why| format!("the users of KAFKA_CLIENT_USERS cannot be stored: {why}"))
+    written.map_err(|why| format!("cannot store the users from KAFKA_CLIENT_USERS: {why}"))
 }
 
 fn write(env: &Env, store: &dyn MetaStore, users: &[FirstUser], features: &[(String, i16)]) -> io::Result<()> {

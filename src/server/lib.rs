@@ -141,7 +141,7 @@ impl Server {
             let started = tokio::select! {
                 biased;
                 started = Box::pin(Server::start_on((env, start), disks, seen)) => started,
-                () = given_up => Err("the start was given up".into()),
+                () = given_up => Err("startup was aborted".into()),
             };
             started.inspect_err(|_| disks::close(&directories))
         })
@@ -332,7 +332,7 @@ fn start_partition_tasks(services: &Arc<Services>) {
     spawn_vital(env, "disk space", DiskWatch { env: env.clone(), partitions: partitions.clone() }.run());
     spawn_vital(
         env,
-        "storage upkeep",
+        "storage maintenance",
         StorageUpkeep { env: env.clone(), partitions: partitions.clone(), config: config.clone() }.run(),
     );
     spawn_vital(
@@ -358,7 +358,7 @@ fn start_partition_tasks(services: &Arc<Services>) {
     balancing::start(services);
     if config.load().has_role("broker") {
         mirrors::start(services);
-        spawn_vital(env, "order archive", ottla_api::keep_order_archive(services.clone()));
+        spawn_vital(env, "job archive", ottla_api::keep_order_archive(services.clone()));
     }
     if config.load().broker().log_cleaner_enable {
         spawn_vital(
@@ -592,7 +592,8 @@ async fn health(
     addresses: &[(String, SocketAddr)],
 ) -> Result<Health, String> {
     let formatted = services.env.blocking(move || read_bootstrap(&*store)).await;
-    let formatted = formatted.map_err(|failure| format!("the metadata store: {failure}"))?.unwrap_or_default();
+    let formatted =
+        formatted.map_err(|failure| format!("cannot read the metadata store: {failure}"))?.unwrap_or_default();
     let seeds = quorum::settings(&services.config.load(), addresses).seeds();
     Ok(Health::new(services.clone(), QuorumInquiry::new(services.metadata.clone(), seeds), formatted))
 }
@@ -629,7 +630,7 @@ async fn serve_metrics(env: &Env, config: &Config, collector: &Arc<Collector>) -
     }
     let parsed = wanted.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
     let (host, port) =
-        parsed.ok_or_else(|| format!("{KEY}={wanted}: expected host:port, or nothing to switch it off"))?;
+        parsed.ok_or_else(|| format!("{KEY}={wanted}: expected host:port, or an empty value to disable it"))?;
     match env.net().bind(host.trim_matches(['[', ']']), port).await {
         Ok(listener) => {
             let address = listener.local_addr().map_err(|failure| format!("{KEY}={wanted}: {failure}"))?;

@@ -84,8 +84,8 @@ impl LifecycleHandle {
         match state.wait_for(is_decided).await.as_deref() {
             Ok(LifecycleState::Running) => Ok(()),
             Ok(LifecycleState::Failed(why)) => Err(why.clone()),
-            Ok(LifecycleState::Removed) => Err("the broker was drained and removed while it started".into()),
-            Ok(_) | Err(_) => Err("the broker was stopped before it was part of its cluster".into()),
+            Ok(LifecycleState::Removed) => Err("the broker was drained and removed during startup".into()),
+            Ok(_) | Err(_) => Err("the broker was stopped before it joined the cluster".into()),
         }
     }
 
@@ -227,11 +227,11 @@ impl LifecycleTask {
                 return Err(EpochEnd::Removed);
             }
             if is_final(refused.code) {
-                return Err(EpochEnd::Failed(format!("the controller refuses this broker: {refused}")));
+                return Err(EpochEnd::Failed(format!("the controller rejected this broker's registration: {refused}")));
             }
             if env.now() >= deadline {
                 let why = format!(
-                    "no controller has registered this broker within initial.broker.registration.timeout.ms={timeout}: \
+                    "unable to register with a controller within initial.broker.registration.timeout.ms={timeout}: \
                      {refused}"
                 );
                 return Err(EpochEnd::Failed(why));
@@ -306,7 +306,7 @@ impl LifecycleTask {
             if let Some(since) = shutdown_since {
                 let now = self.of.env.now();
                 if now - answered_at > NO_CONTROLLER_TIMEOUT || now - since > SHUTDOWN_TIMEOUT {
-                    tracing::warn!("no controller answered, shutting down without controlled shutdown");
+                    tracing::warn!("no controller responded, skipping controlled shutdown");
                     return EpochEnd::ShutDown;
                 }
             }

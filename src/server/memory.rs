@@ -37,7 +37,7 @@ pub(super) fn divide(env: &Env, config: &Config, of_machine: Option<MemoryLimit>
         (COMPACTION, settings.compaction_bytes, shares.compaction_bytes),
     ] {
         if asked.is_some_and(|asked| asked > bytes) {
-            tracing::warn!(setting, bytes, "setting is lowered to fit the memory limit");
+            tracing::warn!(setting, bytes, "lowered a setting to fit the memory limit");
         }
     }
     env.divide_memory(shares);

@@ -26,8 +26,8 @@ pub(super) fn check(partitions: &Partitions, metadata: &Metadata, quorum: &Quoru
     }
     let has_moved = voters.iter().any(|(node, known)| *node == partitions.node() && *known != quorum.endpoints);
     if has_moved && quorum.voters.len() <= 1 {
-        return Err(format!("log.dirs: {path} is a restored copy of one voter of several. {ADVICE}"));
+        return Err(format!("log.dirs: {path} is a restored copy of one voter in a multi-voter quorum. {ADVICE}"));
     }
-    tracing::warn!(%path, "this directory is a restored copy of one node, and waits for its cluster. {ADVICE}");
+    tracing::warn!(%path, "this directory is a restored copy of one node, waiting for its cluster. {ADVICE}");
     Ok(())
 }

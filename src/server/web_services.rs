@@ -155,7 +155,7 @@ async fn listener(
 ) -> Result<Option<Arc<WebListener>>, String> {
     let Some(address) = HttpAddress::parse(wanted) else { return Ok(None) };
     if !services.config.load().has_role("broker") {
-        tracing::info!("ottla.{service}.listener opens no port: this node is no broker");
+        tracing::info!("ottla.{service}.listener is ignored: this node is not a broker");
         return Ok(None);
     }
     let client_id = if service == "rest" { "ottla-rest" } else { "ottla-registry" };

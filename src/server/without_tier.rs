@@ -16,10 +16,11 @@ pub(super) fn check(config: &Config, image: &ClusterImage) -> Result<(), String>
         count => format!(" and {}", counted(count, "other topic")),
     };
     Err(format!(
-        "ottla.tier.url is not set, and the tier has records of {}{others}. Nothing was changed. Set it as it was \
-         before. To do without the tier, then give each such topic ottla.tier.fetch.back=true, and later \
-         remote.storage.enable=false. If the bucket is lost for good, start with ottla.unclean.start.enable=true, and \
-         give them remote.storage.enable=false,remote.log.delete.on.disable=true",
+        "ottla.tier.url is not set, but tiered storage holds records of {}{others}. Nothing was changed. Restore the \
+         previous value. To stop using tiered storage after that, set ottla.tier.fetch.back=true on each such topic, \
+         and later remote.storage.enable=false. If the bucket is permanently lost, start with \
+         ottla.unclean.start.enable=true and set remote.storage.enable=false,remote.log.delete.on.disable=true on \
+         those topics",
         first.name
     ))
 }

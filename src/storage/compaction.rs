@@ -326,7 +326,7 @@ impl Pass {
     }
 
     fn unreadable(&self, header: &BatchHeader, error: &dyn std::fmt::Display) -> String {
-        format!("log {}: batch at {}: {error}", self.number, header.base_offset)
+        format!("log {}: batch at offset {}: {error}", self.number, header.base_offset)
     }
 }
 

@@ -125,7 +125,7 @@ impl LockedDir {
         match lock.try_lock() {
             Ok(()) => {}
             Err(fs::TryLockError::WouldBlock) => {
-                let why = format!("log.dirs: {shown} is in use by another process (its lock is taken)");
+                let why = format!("log.dirs: {shown} is in use by another process, which holds its lock");
                 return Err(NotTaken::InUse(why));
             }
             Err(fs::TryLockError::Error(e)) => return Err(unwritable(path, &format!("lock {shown}"), &e)),
@@ -164,7 +164,7 @@ impl LockedDir {
         let shown = self.path.display();
         let owner = fs::metadata(self.path.join("meta.properties")).map_err(|e| format!("{shown}: {e}"))?.uid();
         if owner != rustix::process::geteuid().as_raw() {
-            return Err(format!("log.dirs: {shown} belongs to user {owner}. Run the command as that user"));
+            return Err(format!("log.dirs: {shown} is owned by user {owner}. Run the command as that user"));
         }
         Ok(())
     }
@@ -174,7 +174,7 @@ impl LockedDir {
         let mut missing = names.iter().map(|name| self.path.join(name)).filter(|folder| !folder.exists());
         missing
             .try_for_each(|folder| create_durably(&folder))
-            .map_err(|e| unwritable(&self.path, &format!("create a folder in {}", self.path.display()), &e))
+            .map_err(|e| unwritable(&self.path, &format!("create a subdirectory in {}", self.path.display()), &e))
     }
 
     /// Writes `identity` durably into an empty directory.
@@ -193,8 +193,8 @@ fn unwritable(path: &Path, action: &str, error: &io::Error) -> NotTaken {
         let (user, shown) = (rustix::process::geteuid().as_raw(), path.display());
         let create = if path.exists() { String::new() } else { format!("mkdir -p {shown} && ") };
         why += &format!(
-            ". This process runs as user {user}. Give that user the directory, or the one that is mounted there: \
-             {create}chown -R {user} {shown}"
+            ". This process runs as user {user}. Make that user the owner of the directory, or of the volume mounted \
+             there: {create}chown -R {user} {shown}"
         );
     }
     NotTaken::Unreadable(why)
@@ -221,14 +221,14 @@ fn read_identity(path: &Path) -> Result<Option<Identity>, NotTaken> {
     };
     let version = value("version")?;
     if version != "1" {
-        let why = format!("{}: version {version} is not understood, this program knows 1", path.display());
+        let why = format!("{}: unsupported version {version}, expected 1", path.display());
         return Err(NotTaken::Failed(why));
     }
     let node = value("node.id")?;
     let node_id = node.parse().map_err(|_| format!("{}: node.id {node} is not a number", path.display()))?;
     let directory = value("directory.id")?;
     let directory_id = KafkaUuid::parse(&directory)
-        .ok_or_else(|| format!("{}: directory.id {directory} is not an id", path.display()))?;
+        .ok_or_else(|| format!("{}: directory.id {directory} is not a valid ID", path.display()))?;
     Ok(Some(Identity { cluster_id: value("cluster.id")?, node_id, directory_id }))
 }
 
@@ -354,15 +354,16 @@ impl DataDir {
     pub fn open(env: &Env, locked: &LockedDir, options: &DirOptions) -> Result<DataDir, String> {
         if IndexLoss::read(&locked.path).is_ok_and(|loss| loss.is_some()) {
             let shown = locked.path.display();
-            return Err(format!("log.dirs: the index of {shown} is being rebuilt. Start the broker to complete that"));
+            return Err(format!("log.dirs: the index of {shown} is being rebuilt. Start the broker to finish that"));
         }
         DataDir::open_unchecked(env, locked, options)
     }
 
     fn open_unchecked(env: &Env, locked: &LockedDir, options: &DirOptions) -> Result<DataDir, String> {
         let shown = locked.path.display();
-        let identity = locked.identity.as_ref().ok_or_else(|| format!("{shown}: has no identity"))?;
-        let lock = locked.lock.try_clone().map_err(|e| format!("log.dirs: cannot hold the lock of {shown}: {e}"))?;
+        let identity =
+            locked.identity.as_ref().ok_or_else(|| format!("{shown}: not formatted (no meta.properties)"))?;
+        let lock = locked.lock.try_clone().map_err(|e| format!("log.dirs: cannot keep {shown} locked: {e}"))?;
         let mut engine_options = options.engine.clone();
         if let Some(space) = space_of(&locked.path) {
             // Smaller files let a small volume reclaim space in smaller steps.
@@ -450,7 +451,7 @@ impl DataDir {
             self.home.engine.submit(write)?;
             // The lane of a simulated disk is a task of this thread. It, too, writes the row before any envelope.
             if matches!(self.holder, Holder::Disk { .. }) && !self.home.engine.is_full() {
-                told.recv().unwrap_or_else(|_| Err(StorageFailure("the engine has ended".into())))?;
+                told.recv().unwrap_or_else(|_| Err(StorageFailure("the storage engine has stopped".into())))?;
             }
         }
         self.log_keys().use_ring(ring);
@@ -493,7 +494,7 @@ impl DataDir {
             return Ok(None);
         }
         let row = self.home.engine.value(Family::State, &keys::broker_epoch())?;
-        let malformed = || StorageFailure("malformed row of the broker epoch".into());
+        let malformed = || StorageFailure("malformed broker epoch row".into());
         row.map(|row| LastRegistration::decode(&row).ok_or_else(malformed)).transpose()
     }
 
@@ -504,7 +505,7 @@ impl DataDir {
         let (tell, told) = oneshot::channel();
         // The caller may have stopped waiting.
         self.home.engine.submit(write.when_done(move |outcome| drop(tell.send(outcome))))?;
-        told.await.unwrap_or_else(|_| Err(StorageFailure("the engine has ended".into())))
+        told.await.unwrap_or_else(|_| Err(StorageFailure("the storage engine has stopped".into())))
     }
 
     /// Stores the broker epoch under which records are acknowledged from now on; returns once it is on disk.
@@ -518,7 +519,7 @@ impl DataDir {
     /// The directories that this one was last used with. Blocking.
     pub fn siblings(&self) -> Result<Option<Siblings>, StorageFailure> {
         let row = self.home.engine.value(Family::State, &keys::siblings())?;
-        let malformed = || StorageFailure("malformed row of the data directories".into());
+        let malformed = || StorageFailure("malformed data directory list".into());
         row.map(|row| Siblings::decode(&row).ok_or_else(malformed)).transpose()
     }
 
@@ -661,7 +662,7 @@ impl DataDir {
     ) -> Result<PartitionLog, StorageFailure> {
         let mut next = self.next_number.lock();
         let number = *next;
-        *next = number.checked_add(1).ok_or_else(|| StorageFailure("log numbers are used up".into()))?;
+        *next = number.checked_add(1).ok_or_else(|| StorageFailure("log numbers are exhausted".into()))?;
         let mut write = format_row(self.version.load(Ordering::Relaxed), *next);
         let log = create(self.home.clone(), number, &mut write);
         // Submitted under the lock: the row with the larger number must be the later write.
@@ -741,6 +742,9 @@ mod tests {
         let root = tempfile::tempdir().unwrap();
         fs::write(root.path().join("meta.properties"), "version=2\nnode.id=1\n").unwrap();
         let refusal = LockedDir::take(root.path()).map(|_| ()).unwrap_err();
-        assert!(matches!(&refusal, NotTaken::Failed(why) if why.contains("meta.properties: version 2")), "{refusal:?}");
+        assert!(
+            matches!(&refusal, NotTaken::Failed(why) if why.contains("meta.properties: unsupported version 2")),
+            "{refusal:?}"
+        );
     }
 }

@@ -61,7 +61,7 @@ impl LogKeys {
     pub(crate) fn wanted(&self, topic: TopicId) -> Result<Option<DataKey>, KeyError> {
         let Some(generation) = self.generation(topic) else { return Ok(None) };
         let key = self.ring().and_then(|ring| ring.writing_key(topic, generation));
-        key.map(Some).ok_or_else(|| KeyError::Unusable("the topic is encrypted, and its key is not available".into()))
+        key.map(Some).ok_or_else(|| KeyError::Unusable("the topic is encrypted but its key is not available".into()))
     }
 }
 

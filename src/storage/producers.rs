@@ -417,7 +417,7 @@ const ROW_ENDED_BYTES: usize = 16;
 const NO_OFFSET: Offset = -1;
 
 fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
-    let cut = |_: TryGetError| "the row ends early".to_owned();
+    let cut = |_: TryGetError| "the row is truncated".to_owned();
     let version = row.try_get_u8().map_err(cut)?;
     if !(ROW_VERSION_OLDEST..=ROW_VERSION_ENDED).contains(&version) {
         return Err(format!("unknown row version {version}"));
@@ -447,7 +447,7 @@ fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
         let (first_offset, marker_offset) = (row.try_get_i64().map_err(cut)?, row.try_get_i64().map_err(cut)?);
         producer.ended = Some(EndedTransaction { first_offset, marker_offset });
     }
-    if row.has_remaining() { Err("bytes are left over in the row".into()) } else { Ok((id, producer)) }
+    if row.has_remaining() { Err("the row has trailing bytes".into()) } else { Ok((id, producer)) }
 }
 
 #[cfg(test)]

@@ -130,12 +130,12 @@ impl IndexHead {
     pub(crate) fn decode(place: &Run, stored: &[u8]) -> Result<IndexHead, TierError> {
         let mut fields = checked(place, place.head_checksum, stored)?;
         if fields.u8()? != VERSION {
-            return Err(unreadable(place, "it was written by a newer release"));
+            return Err(unreadable(place, "it was written by a newer version"));
         }
         let mut next = place.head_length;
         let mut take_part = |fields: &mut FieldReader<'_>| {
             let (start, end) = (next, next.checked_add(fields.u32()?).filter(|end| *end <= place.length));
-            next = end.ok_or(MalformedMetadata("a part of an index has an impossible length"))?;
+            next = end.ok_or(MalformedMetadata("an index section has an invalid length"))?;
             Ok((start..next, fields.u32()?))
         };
         let packs = take_part(&mut fields)?;
@@ -169,14 +169,14 @@ pub(crate) fn decode_block(
 }
 
 pub(crate) fn unreadable(place: &Run, why: &str) -> TierError {
-    let remedy = "`ottla tier rebuild` replaces it";
-    TierError::Unreadable(format!("the index in packs/{:032x} cannot be read: {why}; {remedy}", { place.pack.0 }))
+    let remedy = "run `ottla tier rebuild` to replace it";
+    TierError::Unreadable(format!("cannot read the index in packs/{:032x}: {why}; {remedy}", { place.pack.0 }))
 }
 
 fn checked<'a>(place: &Run, checksum: u32, stored: &'a [u8]) -> Result<FieldReader<'a>, TierError> {
     match !stored.is_empty() && crc32c::crc32c(stored) == checksum {
         true => Ok(FieldReader::new(stored)),
-        false => Err(unreadable(place, "a checksum is wrong")),
+        false => Err(unreadable(place, "checksum mismatch")),
     }
 }
 

@@ -106,7 +106,7 @@ impl IndexReader {
                 Err(wanted) => self.load(wanted).await?,
             }
         }
-        Err(TierError::Unavailable("too many indexes of the tier are read at once".into()))
+        Err(TierError::Unavailable("too many concurrent tier index reads".into()))
     }
 
     /// The runs from the one with the offset of `query` on, if that needs no request. Otherwise `wake` is called when
@@ -242,7 +242,7 @@ fn checked(
     let found = found.filter(|(_, runs)| runs.last().is_some_and(|last| last.to > query.offset));
     let has_offset = found.as_ref().is_some_and(|(_, runs)| runs[0].from <= query.offset);
     if query.since_ms == WallMillis::MIN && !has_offset {
-        let why = format!("no index of the tier lists offset {}; `ottla tier rebuild` may find it", query.offset);
+        let why = format!("offset {} is not in any tier index; `ottla tier rebuild` may find it", query.offset);
         return Err(TierError::Unreadable(why));
     }
     Ok(found)

@@ -91,12 +91,12 @@ impl TierMeters {
         match (failure, failures.remove(&work)) {
             (Some(why), before) => {
                 if before.as_ref().is_none_or(|before| before.last_ms / 60_000 != now_ms / 60_000) {
-                    tracing::warn!(?work, why, "a request to tiered storage failed, retrying");
+                    tracing::warn!(?work, why, "tiered storage request failed, retrying");
                 }
                 let since_ms = before.map_or(now_ms, |before| before.since_ms);
                 failures.insert(work, TierFailure { since_ms, last_ms: now_ms, why });
             }
-            (None, Some(_)) => tracing::debug!(?work, "tiered storage works again"),
+            (None, Some(_)) => tracing::debug!(?work, "tiered storage has recovered"),
             (None, None) => {}
         }
     }

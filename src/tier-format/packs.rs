@@ -63,7 +63,7 @@ impl Packs {
             tracing::warn!(
                 objects,
                 example,
-                "the folder packs in the bucket has objects that are not packs, leaving them alone"
+                "the bucket contains objects under packs/ that are not packs, ignoring them"
             );
         }
         Ok(())
@@ -132,7 +132,7 @@ impl Packs {
         stored: Bytes,
     ) -> Result<(RunHead, Vec<Vec<Bytes>>), TierError> {
         if stored.len() != run.length as usize || run.head_length > run.length {
-            return Err(TierError::Unreadable(format!("a run in {} has an impossible length", name_of(run.pack))));
+            return Err(TierError::Unreadable(format!("a run in {} has an invalid length", name_of(run.pack))));
         }
         let opener = self.opener(id, run).await?;
         let open = move || {

@@ -65,7 +65,7 @@ impl Packs {
         let (magic, written_ms, wrapped_bytes, root) = (fields.u32()?, fields.i64()?, fields.u32()?, fields.u64()?);
         match magic == MAGIC {
             true => Ok(RestorePointHead { written_ms, root: (wrapped_bytes > 0).then_some(root) }),
-            false => Err(TierError::Unreadable(format!("{name} is damaged, or was written by a newer release"))),
+            false => Err(TierError::Unreadable(format!("{name} is damaged or was written by a newer version"))),
         }
     }
 
@@ -107,11 +107,12 @@ impl Packs {
     /// Checks and opens what [`Packs::encode_restore_point`] gave. With a root key, one that is not encrypted is opened
     /// too: it may be from before encryption was switched on.
     pub async fn decode_restore_point(&self, bytes: &[u8]) -> Result<RestorePoint, TierError> {
-        let unreadable = |why: &dyn fmt::Display| TierError::Unreadable(format!("the restore point: {why}"));
+        let unreadable =
+            |why: &dyn fmt::Display| TierError::Unreadable(format!("cannot read the restore point: {why}"));
         let body = bytes.split_last_chunk().filter(|(body, sum)| crc32c::crc32c(body).to_be_bytes() == **sum);
-        let mut fields = FieldReader::new(body.ok_or_else(|| unreadable(&"its checksum is wrong"))?.0);
+        let mut fields = FieldReader::new(body.ok_or_else(|| unreadable(&"checksum mismatch"))?.0);
         if fields.u32()? != MAGIC {
-            return Err(unreadable(&"it was written by a newer release"));
+            return Err(unreadable(&"it was written by a newer version"));
         }
         let (written_ms, wrapped, stored) = (fields.i64()?, fields.bytes()?, fields.rest());
         let image = if wrapped.is_empty() {

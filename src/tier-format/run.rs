@@ -147,7 +147,10 @@ impl RunWriter {
         for batch in batches {
             let header = BatchHeader::parse(&batch).map_err(|error| TierError::Unreadable(error.to_string()))?;
             if header.next_offset() <= self.run.to {
-                return Err(TierError::Unreadable(format!("the batch at {} is out of order", header.base_offset)));
+                return Err(TierError::Unreadable(format!(
+                    "the batch at offset {} is out of order",
+                    header.base_offset
+                )));
             }
             let span_ms = header.max_timestamp.saturating_sub(self.since_ms);
             let is_late = self.since_ms >= 0 && span_ms > self.limits.span_ms;
@@ -248,13 +251,13 @@ impl RunOpener {
         let plain = self.open(HEAD, stored, self.run.head_checksum)?;
         let fields = &mut FieldReader::new(&plain);
         if fields.u8()? != HEAD_VERSION {
-            return Err(self.unreadable("its head was written by a newer release"));
+            return Err(self.unreadable("its header was written by a newer version"));
         }
         let mut next = self.run.head_length;
         let mut blocks = fields.list(24, |fields| {
             let (to, max_timestamp, length, checksum) = (fields.i64()?, fields.i64()?, fields.u32()?, fields.u32()?);
             let position = next;
-            next = next.checked_add(length).ok_or(MalformedMetadata("a block of an impossible length"))?;
+            next = next.checked_add(length).ok_or(MalformedMetadata("a block has an invalid length"))?;
             Ok(RunBlock { to, max_timestamp, position, length, checksum })
         })?;
         let aborted = fields.list(24, |fields| {
@@ -266,7 +269,7 @@ impl RunOpener {
         blocks.last_mut().into_iter().for_each(|last| last.to = self.run.to);
         match is_whole && blocks.is_sorted_by(|earlier, later| earlier.to < later.to) {
             true => Ok(RunHead { blocks, aborted }),
-            false => Err(self.unreadable("its head does not fit the manifest")),
+            false => Err(self.unreadable("its header does not match the manifest")),
         }
     }
 
@@ -284,20 +287,20 @@ impl RunOpener {
             let is_next = header.next_offset() > end && (header.base_offset >= end || end == self.run.from);
             let is_sound = || header.magic == MAGIC && header.leader_epoch == self.run.epoch && is_next;
             if !(sabotage::on(sabotage::TierBatchUnchecked) || is_sound() && ottla_records::crc_matches(&batch)) {
-                return Err(self.unreadable(&format!("the batch at {} is damaged", header.base_offset)));
+                return Err(self.unreadable(&format!("the batch at offset {} is damaged", header.base_offset)));
             }
             end = header.next_offset();
             batches.push(batch);
         }
         match end == block.to || sabotage::on(sabotage::TierBatchUnchecked) {
             true => Ok(batches),
-            false => Err(self.unreadable("a block ends early")),
+            false => Err(self.unreadable("a block is truncated")),
         }
     }
 
     fn open(&self, index: u32, stored: Bytes, checksum: u32) -> Result<Bytes, TierError> {
         if checksum::of(&stored) != checksum && (index == HEAD || !sabotage::on(sabotage::TierBatchUnchecked)) {
-            return Err(self.unreadable("a checksum is wrong"));
+            return Err(self.unreadable("checksum mismatch"));
         }
         let Some(key) = &self.key else { return Ok(stored) };
         let plain = key.decrypt(&associated(self.id, &self.run, index), &stored);
@@ -306,6 +309,6 @@ impl RunOpener {
 
     fn unreadable(&self, why: &str) -> TierError {
         let Run { pack, from, to, .. } = self.run;
-        TierError::Unreadable(format!("the run {from}..{to} in packs/{:032x}: {why}", { pack.0 }))
+        TierError::Unreadable(format!("cannot read run {from}..{to} in packs/{:032x}: {why}", { pack.0 }))
     }
 }

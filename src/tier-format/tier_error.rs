@@ -20,7 +20,7 @@ impl TierError {
     pub(crate) fn of(name: &str, error: BucketError) -> TierError {
         match error {
             BucketError::NotFound => TierError::Missing(name.to_owned()),
-            BucketError::Exists => TierError::Unavailable(format!("{name} exists already")),
+            BucketError::Exists => TierError::Unavailable(format!("{name} already exists")),
             BucketError::Failed(why) => TierError::Unavailable(why),
         }
     }
@@ -30,7 +30,7 @@ impl fmt::Display for TierError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             TierError::Unavailable(why) | TierError::Unreadable(why) => f.write_str(why),
-            TierError::Missing(name) => write!(f, "the object {name} is missing in the bucket"),
+            TierError::Missing(name) => write!(f, "the object {name} is missing from the bucket"),
         }
     }
 }
@@ -39,6 +39,6 @@ impl std::error::Error for TierError {}
 
 impl From<MalformedMetadata> for TierError {
     fn from(malformed: MalformedMetadata) -> TierError {
-        TierError::Unreadable(format!("a malformed object: {}", malformed.0))
+        TierError::Unreadable(format!("malformed object: {}", malformed.0))
     }
 }

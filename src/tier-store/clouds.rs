@@ -122,7 +122,7 @@ impl StoreParts<'_> {
                     let store =
                         builder.clone().with_service_account_key(keys.secret.as_deref().unwrap_or_default()).build();
                     // The parser's error may quote the key.
-                    Ok(Arc::clone(store.map_err(|_| "the key is not the JSON of a service account")?.credentials()))
+                    Ok(Arc::clone(store.map_err(|_| "the key is not a valid service account JSON key")?.credentials()))
                 }))?
             };
         let builder = self.place.endpoint.iter().fold(builder, |builder, endpoint| builder.with_base_url(endpoint));
@@ -163,7 +163,9 @@ impl StoreParts<'_> {
                 let (env, cloud, path) = (self.env.clone(), self.place.cloud, path.clone());
                 Ok(Arc::new(KeysInFile { env, cloud, path, from_keys, last: Mutex::default() }))
             }
-            _ => Err(format!("ottla.tier.credentials names a source that {} does not have", self.place.cloud)),
+            _ => {
+                Err(format!("ottla.tier.credentials specifies a source that is not supported for {}", self.place.cloud))
+            }
         }
     }
 }
@@ -232,9 +234,10 @@ fn azure_credential(keys: &WrittenKeys) -> Result<AzureCredential, String> {
             AzureAccessKey::try_new(keys.secret.as_deref().unwrap_or_default()).ok().map(AzureCredential::AccessKey)
         }
     };
-    credential.ok_or_else(|| "the key of the account is not base64, or the SAS token is no query".to_owned())
+    credential
+        .ok_or_else(|| "the account key is not valid base64, or the SAS token is not a valid query string".to_owned())
 }
 
 fn refused(error: object_store::Error) -> String {
-    format!("ottla.tier.url cannot be opened: {error}")
+    format!("cannot open ottla.tier.url: {error}")
 }

@@ -70,7 +70,7 @@ impl StoreConnections {
     }
 
     async fn exchange(&self, mut request: HttpRequest) -> Result<HttpResponse, String> {
-        let (scheme, host) = request.uri().scheme().zip(request.uri().authority()).ok_or("the address has no host")?;
+        let (scheme, host) = request.uri().scheme().zip(request.uri().authority()).ok_or("the URL has no host")?;
         let (origin, host) = (format!("{scheme}://{host}"), HeaderValue::from_str(host.as_str()).map_err(words)?);
         let path = request.uri().path_and_query().cloned();
         *request.uri_mut() = path.map_or_else(Uri::default, Uri::from);

@@ -49,7 +49,7 @@ impl<C> KeysInFile<C> {
     async fn current(&self) -> Result<SharedCredentials<C>, String> {
         let path = self.path.clone();
         let text = self.env.blocking(move || std::fs::read_to_string(path)).await.map_err(|why| why.to_string())?;
-        let keys = WrittenKeys::in_file(self.cloud, &text).map_err(|what| format!("it needs {what}"))?;
+        let keys = WrittenKeys::in_file(self.cloud, &text).map_err(|what| format!("the file must contain {what}"))?;
         let mut last = self.last.lock();
         if let Some((_, credentials)) = last.as_ref().filter(|(known, _)| *known == keys) {
             return Ok(Arc::clone(credentials));
@@ -65,7 +65,7 @@ impl<C> CredentialProvider for KeysInFile<C> {
     type Credential = C;
 
     async fn get_credential(&self) -> object_store::Result<Arc<C>> {
-        let named = |why| no_credentials(format!("the credentials in {} cannot be used: {why}", self.path.display()));
+        let named = |why| no_credentials(format!("cannot use the credentials in {}: {why}", self.path.display()));
         self.current().await.map_err(named)?.get_credential().await
     }
 }
@@ -79,7 +79,7 @@ impl GoogleInstance {
         let body = body.bytes().await.map_err(|why| why.to_string())?;
         let json: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
         let (bearer, seconds) = (json["access_token"].as_str().zip(json["expires_in"].as_u64()))
-            .ok_or_else(|| format!("the answer is {}, without a token", head.status))?;
+            .ok_or_else(|| format!("HTTP {} response without a token", head.status))?;
         let lasts = Duration::from_secs(seconds.min(TOKEN_SECONDS_MAX).saturating_sub(TOKEN_MARGIN_SECONDS));
         Ok((Arc::new(GcpCredential { bearer: bearer.to_owned() }), self.env.now() + lasts))
     }
@@ -94,7 +94,7 @@ impl CredentialProvider for GoogleInstance {
         if let Some((token, _)) = known.filter(|(_, until)| self.env.now() < *until) {
             return Ok(token);
         }
-        let named = |why| no_credentials(format!("the metadata service gives no credentials: {why}"));
+        let named = |why| no_credentials(format!("cannot get credentials from the metadata service: {why}"));
         let (token, until) = self.ask().await.map_err(named)?;
         *self.token.lock() = Some((Arc::clone(&token), until));
         Ok(token)

@@ -140,7 +140,7 @@ fn check_root(root: &Path) -> Result<(), BucketError> {
         Ok(_) => "it is a file".to_owned(),
         Err(error) => error.to_string(),
     };
-    Err(failed(format!("the folder of ottla.tier.url is not there ({why}); mount or create it")))
+    Err(failed(format!("the directory in ottla.tier.url is not available ({why}); mount or create it")))
 }
 
 fn partial_prefix(path: &str) -> String {

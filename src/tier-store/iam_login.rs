@@ -46,7 +46,7 @@ pub fn with_iam_login(
     let Some(mechanism) = IamMechanism::of(values) else { return Ok(connector) };
     check_login_options(values)?;
     if let Some(key) = values.keys().find(|key| key.strip_prefix("sasl.aws.").is_some_and(|it| !KEYS.contains(&it))) {
-        return Err(format!("{key} is not a setting; {PREFIX} has {}", KEYS.join(", ")));
+        return Err(format!("unknown setting {key}; valid settings under {PREFIX}: {}", KEYS.join(", ")));
     }
     let text = |key: &str| values.get(&format!("{PREFIX}.{key}")).map(|it| it.trim()).filter(|it| !it.is_empty());
     let [id, secret, token] =
@@ -59,7 +59,7 @@ pub fn with_iam_login(
         [text("region").map(str::to_owned), variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"))];
     // It becomes part of the address of AWS's token service.
     if regions.iter().flatten().any(|it| !it.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')) {
-        return Err(format!("{PREFIX}.region and AWS_REGION take a name such as us-east-1"));
+        return Err(format!("{PREFIX}.region and AWS_REGION must be a region name, such as us-east-1"));
     }
     let (env, is_only_for_msk) =
         (connector.env().clone(), are_foreign && name != "keys" && mechanism == IamMechanism::Bearer);
@@ -80,11 +80,12 @@ impl LoginSigner for IamSigner {
                 && !host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
             {
                 return Err(format!(
-                    "{host} is not a broker of MSK: use sasl.mechanism=AWS_MSK_IAM, or keys of its own"
+                    "{host} is not an MSK broker: use sasl.mechanism=AWS_MSK_IAM, or explicit access keys"
                 ));
             }
             let region = self.regions[0].as_deref().or(region_of(host)).or(self.regions[1].as_deref());
-            let region = region.ok_or_else(|| format!("{host} names no region: set {PREFIX}.region"))?;
+            let region =
+                region.ok_or_else(|| format!("cannot determine the region from {host}: set {PREFIX}.region"))?;
             let found =
                 self.credentials.get_credential().await.map_err(|why| format!("{PREFIX}.credentials: {why}"))?;
             let keys = AwsKeys { id: &found.key_id, secret: &found.secret_key, session_token: found.token.as_deref() };

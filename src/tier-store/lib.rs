@@ -255,7 +255,7 @@ impl Bucket {
     }
 
     fn path_to_change(&self, name: &str) -> Result<String, BucketError> {
-        if self.is_read_only { Err(failed(format!("{self} is open for reading only"))) } else { self.path(name) }
+        if self.is_read_only { Err(failed(format!("{self} is opened read-only"))) } else { self.path(name) }
     }
 
     fn path(&self, name: &str) -> Result<String, BucketError> {
@@ -282,5 +282,5 @@ impl fmt::Debug for Bucket {
 
 /// Names may come from a listing or from an object, so none may lead out of the bucket.
 fn checked(path: String) -> Result<String, BucketError> {
-    if is_path(&path) { Ok(path) } else { Err(failed(format!("{path:?} is not the name of an object"))) }
+    if is_path(&path) { Ok(path) } else { Err(failed(format!("{path:?} is not a valid object name"))) }
 }

@@ -16,8 +16,8 @@ use ottla_base::env::Env;
 
 /// The time for one page of a listing.
 const PAGE_TIMEOUT: Duration = Duration::from_secs(60);
-/// How the status of a response is introduced in a failure.
-const STATUS: &str = "the answer is";
+/// Precedes the status of a response in a failure, also in one of `ottla_peer::web`, such as that of a proxy.
+const STATUS: &str = "HTTP";
 /// The memory that is taken on the store's word for the size of an object.
 const RESERVED_BYTES_MAX: usize = 128 << 20;
 /// What the stores say with a 404 when the whole bucket is missing.
@@ -64,7 +64,7 @@ impl Shelf for ObjectShelf {
             }
             match bytes.len() {
                 sent if sent == length => Ok(bytes.freeze()),
-                sent => Err(failed(format!("the answer has {sent} bytes instead of {length}"))),
+                sent => Err(failed(format!("the response has {sent} bytes, expected {length}"))),
             }
         };
         within(&self.env, time_for(length as u64), body).await
@@ -137,10 +137,10 @@ fn explained(error: &Error) -> BucketError {
     let has = |words: &[&str]| words.iter().any(|word| said.contains(word));
     let advice = match () {
         () if has_no_bucket(&said) => "; create the bucket, or correct ottla.tier.url",
-        () if has(&["RequestTimeTooSkewed"]) => "; set the clock of this machine",
+        () if has(&["RequestTimeTooSkewed"]) => "; synchronize this machine's clock",
         () if has(&["AuthorizationHeaderMalformed", "redirect"]) => "; check ottla.tier.region",
         () if has(&["certificate"]) => "; check ottla.tier.ca.file",
-        () if has(&["401 ", "403 ", "ExpiredToken"]) => "; check ottla.tier.credentials and their rights",
+        () if has(&["401 ", "403 ", "ExpiredToken"]) => "; check ottla.tier.credentials and their permissions",
         () => "",
     };
     failed(format!("{}{advice}", said.trim_end_matches([' ', ':', '.'])))

@@ -13,7 +13,7 @@ use ottla_config::Config;
 
 /// The address at which the instances of all three clouds get their credentials.
 const METADATA_ADDRESS: &str = "http://169.254.169.254";
-const URL_FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER";
+const URL_FORMS: &str = "s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///DIRECTORY";
 
 pub(crate) enum BucketPlace {
     Folder(PathBuf),
@@ -82,7 +82,7 @@ impl BucketPlace {
             return Ok(None);
         }
         // The value is not repeated: a wrong one may hold a password.
-        let wrong = || format!("ottla.tier.url must be {URL_FORMS}, without keys or a query");
+        let wrong = || format!("ottla.tier.url must be {URL_FORMS}, without credentials or a query string");
         let (scheme, rest) = settings.ottla_tier_url.trim_end_matches('/').split_once("://").ok_or_else(wrong)?;
         let later = ottla_config::later_settings(config);
         if scheme != "s3" && (later.ottla_tier_sse.is_some() || !later.ottla_tier_sse_kms_key_id.is_empty()) {
@@ -100,10 +100,10 @@ impl BucketPlace {
             return Err(wrong());
         }
         if cloud == Cloud::S3 && !is_label(&settings.ottla_tier_region) {
-            return Err("ottla.tier.region must be the name of a region, such as eu-west-1".into());
+            return Err("ottla.tier.region must be a region name, such as eu-west-1".into());
         }
         if cloud == Cloud::Azure && !is_label(&settings.ottla_tier_azure_account) {
-            return Err("ottla.tier.azure.account must name the storage account of the container".into());
+            return Err("ottla.tier.azure.account must be the name of the container's storage account".into());
         }
         let endpoint = address("ottla.tier.endpoint", &settings.ottla_tier_endpoint)?;
         let (bucket, prefix, source) = (bucket.into(), prefix.into(), CredentialSource::of(config, cloud)?);
@@ -132,8 +132,9 @@ impl CredentialSource {
         cloud: Cloud,
         optional: &dyn Fn(&str) -> Option<String>,
     ) -> Result<CredentialSource, String> {
-        let lacks = |what: &str| format!("{prefix}.credentials={name} needs {what}");
-        let needed = |variable: &str| optional(variable).ok_or_else(|| lacks(&format!("the variable {variable}")));
+        let lacks = |what: &str| format!("{prefix}.credentials={name} requires {what}");
+        let needed =
+            |variable: &str| optional(variable).ok_or_else(|| lacks(&format!("the environment variable {variable}")));
         let endpoint = address(&format!("{prefix}.credentials.endpoint"), endpoint)?;
         Ok(match (name, cloud) {
             ("keys", _) => {
@@ -176,7 +177,7 @@ impl CredentialSource {
                     Cloud::Google => "keys, environment, file or instance",
                     Cloud::Azure => "keys, environment, file, web-identity or instance",
                 };
-                return Err(format!("{prefix}.credentials must name the source of credentials for {cloud}: {sources}"));
+                return Err(format!("{prefix}.credentials must specify a credential source for {cloud}: {sources}"));
             }
         })
     }
@@ -263,5 +264,5 @@ fn address(setting: &str, text: &str) -> Result<Option<String>, String> {
     if is_sound && (text.starts_with("https://") || text.starts_with("http://")) {
         return Ok(Some(text));
     }
-    Err(format!("{setting} must be https://HOST[:PORT] or http://HOST[:PORT], without keys or a query"))
+    Err(format!("{setting} must be https://HOST[:PORT] or http://HOST[:PORT], without credentials or a query string"))
 }

@@ -13,7 +13,7 @@ use ottla_base::env::Env;
 /// The time for a request without data.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
 /// How the failure of a request begins that has reached its deadline.
-pub(crate) const TIMED_OUT: &str = "no answer within";
+pub(crate) const TIMED_OUT: &str = "no response within";
 /// The slowest transfer that is waited for.
 const BYTES_PER_SECOND_MIN: u64 = 512 << 10;
 /// The largest object, or part of one, that is read.
@@ -65,8 +65,8 @@ pub(crate) type ObjectVisitor<'a> = dyn FnMut(StoredObject) + Send + 'a;
 impl fmt::Display for BucketError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
-            BucketError::NotFound => "the bucket has no such object",
-            BucketError::Exists => "the bucket has an object of that name already",
+            BucketError::NotFound => "the object does not exist in the bucket",
+            BucketError::Exists => "the object already exists in the bucket",
             BucketError::Failed(why) => why,
         })
     }
@@ -99,10 +99,10 @@ pub(crate) async fn within<T>(
 pub(crate) fn part_of(size: u64, range: Option<Range<u64>>) -> Result<Range<u64>, BucketError> {
     let range = range.unwrap_or(0..size);
     if range.end > size {
-        return Err(failed(format!("it has {size} bytes, and should have at least {}", range.end)));
+        return Err(failed(format!("the object has {size} bytes, expected at least {}", range.end)));
     }
     if range.end - range.start > OBJECT_BYTES_MAX {
-        return Err(failed(format!("it has more than {OBJECT_BYTES_MAX} bytes")));
+        return Err(failed(format!("the object is larger than {OBJECT_BYTES_MAX} bytes")));
     }
     Ok(range)
 }

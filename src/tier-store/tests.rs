@@ -43,15 +43,15 @@ async fn every_shelf_keeps_the_same_promises() {
         assert_eq!(bucket.get("packs2/1").await.unwrap(), "");
         assert_eq!(bucket.get("packs/3").await, Err(BucketError::NotFound));
         assert_eq!(bucket.get_range("packs/2", 1..4).await.unwrap(), "bcd");
-        assert_fails(bucket.get_range("packs/2", 1..5).await, "c/packs/2: it has 4 bytes");
+        assert_fails(bucket.get_range("packs/2", 1..5).await, "c/packs/2: the object has 4 bytes");
         let listed = [("10", 1), ("2", 4)].map(|(name, bytes)| StoredObject { name: name.into(), bytes });
         assert_eq!(bucket.list("packs").await.unwrap(), listed);
         assert_eq!(top.list("").await.unwrap()[2].name, "c/packs2/1");
         assert_eq!(top.folders().await.unwrap(), ["c"]);
-        assert_fails(bucket.read_only().below("packs").delete("2").await, "for reading only");
-        assert_fails(bucket.read_only().put("new", vec![]).await, "for reading only");
-        assert_fails(bucket.get("../c/packs/2").await, "is not the name of an object");
-        assert_fails(bucket.list("..").await, "is not the name of an object");
+        assert_fails(bucket.read_only().below("packs").delete("2").await, "is opened read-only");
+        assert_fails(bucket.read_only().put("new", vec![]).await, "is opened read-only");
+        assert_fails(bucket.get("../c/packs/2").await, "is not a valid object name");
+        assert_fails(bucket.list("..").await, "is not a valid object name");
         for _ in 0..2 {
             bucket.delete("packs/2").await.unwrap();
         }

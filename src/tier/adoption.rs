@@ -111,7 +111,7 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     }
     if !groups.is_empty() {
         submit(parts, groups).await?;
-        tracing::info!(?scope, "the manifest of the tier was brought up to date from the bucket");
+        tracing::info!(?scope, "updated the tier manifest from the bucket");
     }
     Ok(newest.map_or(0, |(_, written_ms)| written_ms))
 }
@@ -124,11 +124,7 @@ fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &
     };
     for (id, range) in missing.iter().take(NAMED_MAX) {
         let (partition, offsets) = (name(id), format!("{range:?}"));
-        tracing::error!(
-            partition,
-            offsets,
-            "no object in the bucket holds these offsets; consumers get an error there"
-        );
+        tracing::error!(partition, offsets, "no object in the bucket contains these offsets; fetching them will fail");
     }
     let logs = sources.own.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered);
     let deleted = logs.filter_map(|((_, id), log)| Some((id, log.start..wanted.start_of(id)?)));
@@ -137,8 +133,8 @@ fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &
         tracing::warn!(
             partition,
             offsets,
-            "these offsets were deleted after the backup and stay deleted. `ottla restore-topic --as` restores those \
-             in the backup, and `ottla restore-cluster --restore-point` those that the bucket still has"
+            "these offsets were deleted after the backup and remain deleted. Use `ottla restore-topic --as` to restore \
+             them from the backup, or `ottla restore-cluster --restore-point` if they are still in the bucket"
         );
     }
 }
@@ -167,7 +163,7 @@ async fn newer_image(
     match parts.packs().read_restore_point(name).await {
         // The packs alone will do, unless there are indexes.
         Err(TierError::Unreadable(why)) if indexes_of(&own.tier).summaries().next().is_none() => {
-            tracing::warn!(%name, why, "the newest restore point cannot be read, using the packs instead");
+            tracing::warn!(%name, why, "cannot read the latest restore point, using the packs instead");
             Ok(None)
         }
         point => Ok(Some(point?.image)),
@@ -206,7 +202,7 @@ async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<Fou
             table => found.add(table.unwrap_or_default()),
         }
         if done % 10_000 == 9999 {
-            tracing::info!(done = done + 1, count, "reading the tables of packs");
+            tracing::info!(done = done + 1, count, "reading pack tables");
         }
     }
     Ok(found)

@@ -23,8 +23,8 @@ const QUICK_LISTING: Duration = Duration::from_secs(5);
 /// The most unknown packs that are remembered, and that an error names.
 const UNKNOWN_MAX: usize = 1_000_000;
 const NAMES_MAX: usize = 20;
-const MISSING_OFFSETS: &str = "the bucket lacks the objects of some offsets, which the last adoption or rebuild has \
-                               logged. Put the objects back and run `ottla tier rebuild`, or delete those records";
+const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket; the last recovery or rebuild \
+     logged which. Restore the objects and run `ottla tier rebuild`, or delete those records";
 
 /// What the last listing found.
 struct BucketListing {
@@ -107,7 +107,7 @@ impl BucketListing {
             live.into_iter().zip(is_seen).filter(|(_, is_seen)| !is_seen).map(|it| it.0).collect();
         if unknown.len() == UNKNOWN_MAX {
             return Err(TierError::Unreadable(format!(
-                "the bucket has {UNKNOWN_MAX} or more packs of another cluster"
+                "the bucket contains {UNKNOWN_MAX} or more packs from another cluster"
             )));
         }
         if !missing.is_empty() || !unknown.is_empty() {
@@ -124,20 +124,16 @@ impl BucketListing {
         }
         if let Some((id, ..)) = unknown.first() {
             let (objects, example) = (unknown.len(), format!("{:032x}", { id.0 }));
-            tracing::warn!(
-                objects,
-                example,
-                "the bucket has packs that this cluster does not know, leaving them alone"
-            );
+            tracing::warn!(objects, example, "the bucket contains packs unknown to this cluster, ignoring them");
         }
         let missing = missing.first().map(|example| {
-            tracing::error!(objects = missing.len(), "packs with live records are missing in the bucket");
+            tracing::error!(objects = missing.len(), "packs with live records are missing from the bucket");
             if *example == short(MISSING_PACK) {
                 return TierError::Unreadable(MISSING_OFFSETS.into());
             }
             TierError::Unreadable(format!(
-                "the bucket lacks {} with live records, such as packs/*{example:016x}. Put the objects back and check \
-                 its lifecycle rules, or run `ottla tier rebuild`, or delete those records",
+                "the bucket is missing {} with live records, such as packs/*{example:016x}. Restore the objects and \
+                 check the bucket's lifecycle rules, run `ottla tier rebuild`, or delete those records",
                 counted(missing.len(), "pack")
             ))
         });
@@ -168,8 +164,8 @@ impl BucketListing {
             return Ok(());
         }
         Err(TierError::Unavailable(format!(
-            "order {order} waits for packs of its topic that this cluster does not know, as after a restore. Delete \
-             them: {}",
+            "job {order} is blocked by packs of its topic that are unknown to this cluster, which can happen after a \
+             restore. Delete them: {}",
             holding.join(", ")
         )))
     }
@@ -196,7 +192,7 @@ async fn report(parts: &TierParts, state: &OrderState, keys_destroyed: Vec<u64>)
     let root = keys.root().map(RootKeys::fingerprint).unwrap_or_default();
     let work = OrderWork { records_removed, places, keys_destroyed, root, ..OrderWork::default() };
     let reported = parts.metadata.report_order_of_tier(order, work).await;
-    reported.map_err(|why| TierError::Unavailable(format!("the controller did not take a report: {why}")))
+    reported.map_err(|why| TierError::Unavailable(format!("cannot report a job to the controller: {why}")))
 }
 
 /// The packs with live runs, in the image and in its indexes, ascending.

@@ -23,11 +23,11 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
         }
         if !keys.put_again(id).await? {
             failure = Some(TierError::Unreadable(format!(
-                "the key keys/{id:016x} is missing in the bucket, and this broker does not have it in memory. Records \
-                 that it encrypts cannot be read: put the object back, and check the bucket's lifecycle rules"
+                "the key keys/{id:016x} is missing from the bucket and is not cached on this broker. Records encrypted \
+                 with it cannot be read: restore the object and check the bucket's lifecycle rules"
             )));
         } else if is_needed(&parts.metadata.image(), id) {
-            tracing::warn!(key = format!("{id:016x}"), "a key was missing in the bucket, and was written again");
+            tracing::warn!(key = format!("{id:016x}"), "restored a key that was missing from the bucket");
         } else {
             keys.delete(id).await?;
         }

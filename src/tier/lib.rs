@@ -76,7 +76,7 @@ async fn repeat<S: Default + Send + 'static>(
         let seen = news_of(&images.borrow());
         let (pause, next) = env.spawn(round(state)).await.unwrap_or_else(|failure| {
             if failure.is_panic() {
-                tracing::error!(%failure, "a task of tiered storage failed, starting it again");
+                tracing::error!(%failure, "a tiered storage task failed, restarting it");
             }
             (PAUSE_AFTER_PANIC, S::default())
         });

@@ -93,7 +93,7 @@ impl Ownership {
                 (_, ClaimStep::Stop) => return Err(self.stay_read_only(parts, before, found.0).await?),
             }
         }
-        Err(TierError::Unavailable("the claim to the bucket keeps changing".to_owned()))
+        Err(TierError::Unavailable("ownership of the bucket keeps changing".to_owned()))
     }
 
     fn next_claim(&mut self, parts: &TierParts, before: TierOwner, found: (i64, KafkaUuid)) -> TierOwner {
@@ -131,7 +131,7 @@ impl Ownership {
     ) -> Result<(), TierError> {
         let after = self.next_claim(parts, before, found);
         parts.change_manifest(ManifestChange::Standing { before, after, standing: TierStanding::Owner }).await?;
-        tracing::info!(generation = after.generation, "this cluster has taken over the tier");
+        tracing::info!(generation = after.generation, "this cluster has taken ownership of the tier");
         Ok(())
     }
 
@@ -146,7 +146,7 @@ impl Ownership {
     ) -> Result<(), TierError> {
         let before = image.tier.owner;
         if newest_point(parts).await?.map_or(0, |(_, written_ms)| written_ms) != point_ms {
-            tracing::warn!("another cluster is writing to the tier, so this one opens it read-only");
+            tracing::warn!("another cluster is writing to the tier, opening it read-only");
             let standing = TierStanding::ReadOnly;
             return parts.change_manifest(ManifestChange::Standing { before, after: before, standing }).await;
         }
@@ -159,8 +159,8 @@ impl Ownership {
             return self.start_history(parts, before, found).await;
         }
         Err(TierError::Unavailable(format!(
-            "this cluster was restored or recovered, and uploads nothing for another {}, in case the last owner of \
-             {} is still running. If that is permanently lost, set ottla.tier.take.over={} to end the wait",
+            "this cluster was restored or recovered, so uploads are paused for another {} in case the previous owner \
+             of {} is still running. If that cluster is permanently lost, set ottla.tier.take.over={} to skip the wait",
             time_span(left_ms),
             parts.tier.bucket(),
             found.0
@@ -197,7 +197,7 @@ impl PlaceCheck {
         let claim = parts.metadata.image().tier.owner;
         if let Some(other) = claim.other {
             return Err(TierError::Unavailable(format!(
-                "the tier is read-only: generation {other} is not this cluster's"
+                "the tier is read-only: generation {other} does not belong to this cluster"
             )));
         }
         if self.checked != Some(claim.token) && has_claim(parts, &claim).await? && !is_past_state(parts, false).await? {
@@ -260,7 +260,8 @@ async fn has_claim(parts: &TierParts, claim: &TierOwner) -> Result<bool, TierErr
         return Ok(false);
     }
     Err(TierError::Unavailable(format!(
-        "{} lacks this cluster's owner/{:010}: ottla.tier.url must name the same place on every node",
+        "{} does not contain this cluster's owner/{:010} object: ottla.tier.url must point to the same location on \
+         every node",
         parts.tier.bucket(),
         claim.generation
     )))
@@ -286,14 +287,18 @@ fn next_step(
 fn lost(parts: &TierParts, claimed: i64, found: i64) -> String {
     let place = parts.tier.bucket();
     let cause = match (found < claimed, claimed) {
-        (true, _) => format!("{place} lacks owner/{claimed:010}: check ottla.tier.url. To use this place from now on"),
-        (false, 0) => format!(
-            "{place} holds the data of an earlier cluster with this id. To get that data back, stop this cluster and \
-             run `ottla restore-cluster` on empty directories. To start without it instead"
+        (true, _) => format!(
+            "{place} does not contain owner/{claimed:010}: check ottla.tier.url. To use this location from now on"
         ),
-        (false, _) => format!("another cluster, or a later state of this one, owns {place}. If that is gone for good"),
+        (false, 0) => format!(
+            "{place} contains data from an earlier cluster with the same ID. To recover that data, stop this cluster \
+             and run `ottla restore-cluster` on empty directories. To start without it instead"
+        ),
+        (false, _) => format!(
+            "{place} is owned by another cluster or by a later state of this one. If that owner is permanently lost"
+        ),
     };
-    format!("nothing is uploaded or deleted, because {cause}, set ottla.tier.take.over={found}")
+    format!("uploads and deletions are paused because {cause}, set ottla.tier.take.over={found}")
 }
 
 #[cfg(test)]

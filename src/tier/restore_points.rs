@@ -165,7 +165,8 @@ fn storable(parts: &TierParts, image: &ClusterImage) -> Result<ClusterImage, Tie
         return Ok(image.clone());
     }
     if image.tier.keys().next().is_some() && image.brokers.iter().any(|it| Capability::RootKey.is_declared(image, it)) {
-        let why = "the cluster is encrypted, but this broker has no ottla.encryption.root.key for its restore points";
+        let why = "cannot encrypt restore points: the cluster is encrypted, but ottla.encryption.root.key is not set \
+             on this broker";
         return Err(TierError::Unreadable(why.into()));
     }
     let secrets = all_settings(&image.settings).filter(|(kind, _, key, _)| {

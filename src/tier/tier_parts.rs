@@ -161,7 +161,7 @@ fn active_brokers(image: &ClusterImage) -> impl Iterator<Item = BrokerId> {
 }
 
 fn refused(why: ApiError) -> TierError {
-    TierError::Unavailable(format!("the controller did not change the manifest: {why}"))
+    TierError::Unavailable(format!("the controller did not update the manifest: {why}"))
 }
 
 fn millis(setting: i64) -> Duration {

@@ -268,8 +268,9 @@ impl UploadJob {
 fn missing_range(partition: &Partition) -> Option<TierError> {
     let missing = ottla_partitions::missing_offsets(partition)?;
     Some(TierError::Unreadable(format!(
-        "offsets {} to {} of {partition:?} are neither in the tier nor in the log, so nothing after them is uploaded. \
-         Run `ottla tier rebuild` to look for them in the bucket, or give them up with kafka-delete-records.sh",
+        "offsets {} to {} of {partition:?} are in neither the tier nor the local log, so later records cannot be \
+         uploaded. Run `ottla tier rebuild` to search the bucket for them, or discard them with \
+         kafka-delete-records.sh",
         missing.start,
         missing.end - 1
     )))

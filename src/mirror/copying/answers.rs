@@ -111,7 +111,7 @@ impl<'a> AnswerRound<'a> {
                 Err(why) => self.shared.retry(asked.item, why),
             },
             ErrorCode::OffsetOutOfRange => self.out_of_range.push(asked),
-            code => self.shared.retry(asked.item, format!("the source answers {}", code.name())),
+            code => self.shared.retry(asked.item, format!("the source returned {}", code.name())),
         }
         false
     }
@@ -133,7 +133,7 @@ impl<'a> AnswerRound<'a> {
             self.failures.into_iter().map(|(topic, failures)| MirrorChange::Fail { topic: topic.0, failures });
         for change in raise.into_iter().chain(failures).collect::<Vec<_>>() {
             if let Err(why) = self.shared.link.change(change).await {
-                tracing::debug!(mirror = self.shared.link.name, why, "the state of a mirror cannot be stored");
+                tracing::debug!(mirror = self.shared.link.name, why, "cannot store the mirror state");
             }
         }
     }
@@ -153,8 +153,9 @@ impl<'a> AnswerRound<'a> {
         };
         if let Some(offset) = hidden(asked, (&batches, answer.high_watermark), now_ms) {
             let why = format!(
-                "The copy was behind for longer than delete.retention.ms, and the source has compacted offset {offset} \
-                 away meanwhile. Tombstones and transaction markers may be missing. --recover copies the topic anew."
+                "The mirror lagged for longer than delete.retention.ms, and compaction at the source has since removed \
+                 offset {offset}. Tombstones and transaction markers may be missing. Use --recover to copy the topic \
+                 from scratch."
             );
             return Err(self.fail(asked, MirrorCure::CopyAnew, why));
         }
@@ -173,7 +174,7 @@ impl<'a> AnswerRound<'a> {
             Err(FollowerError::Outdated) => return Ok(false),
             Err(FollowerError::Invalid(why)) => return Err(self.damaged(asked, &why)),
             Err(FollowerError::Storage(code)) => {
-                return Err(format!("the disk of this broker answers {}", code.name()));
+                return Err(format!("writing to this broker's disk failed with {}", code.name()));
             }
         };
         item.progress.lock().note_answer(answer.high_watermark, end, (link.env().now(), now_ms));
@@ -183,7 +184,7 @@ impl<'a> AnswerRound<'a> {
             // As a rule the source's Metadata tells of its epoch first, but not after it was rebuilt on old disks.
             let wanted = Some(first.leader_epoch).filter(|epoch| *epoch < at.epoch.saturating_add(EPOCH_JUMP_MAX));
             self.raises.extend(wanted.map(|epoch| (*item, epoch + MIRROR_EPOCH_LEAD)));
-            return Err("its leader epoch has to be raised above that of the source".into());
+            return Err("waiting for the leader epoch to be raised above the source's".into());
         }
         link.status.copied_bytes.fetch_add(batches.len() as u64, Ordering::Relaxed);
         if item.note.accepted.contains_key(&item.partition.index()) {
@@ -226,7 +227,7 @@ impl<'a> AnswerRound<'a> {
                     item.progress.lock().is_without_epochs = Some(item.source_epoch);
                 }
                 (Some(Err(why)), _) | (_, Some(Err(why))) => self.shared.retry(item, why.into()),
-                _ => self.shared.retry(item, "the source answers OFFSET_OUT_OF_RANGE".into()),
+                _ => self.shared.retry(item, "the source returned OFFSET_OUT_OF_RANGE".into()),
             }
         }
     }
@@ -241,19 +242,19 @@ impl<'a> AnswerRound<'a> {
         if asked.item.progress.lock().is_first_copy {
             // The copy follows the source's log start, so it would have deleted these records too.
             let (mirror, partition) = (&self.shared.link.name, &asked.item.partition);
-            tracing::warn!(mirror, ?partition, from, start, "the source deleted records during the first copy");
+            tracing::warn!(mirror, ?partition, from, start, "the source deleted records during the initial copy");
             asked.item.progress.lock().skipped += start - from;
             return true;
         }
         // Streams deletes from these what it has processed, moments later, and sets no other limit.
         if asked.item.topic().ends_with("-repartition") && asked.item.partition.settings().retention_ms < 0 {
             let (mirror, partition) = (&self.shared.link.name, &asked.item.partition);
-            tracing::info!(mirror, ?partition, from, start, "Streams has purged records before they were copied");
+            tracing::info!(mirror, ?partition, from, start, "Kafka Streams purged records before they were copied");
             return true;
         }
         let why = format!(
-            "The source has deleted offsets {from} to {} before they were copied. --recover goes on from {start}, \
-             without them and without the records before them.",
+            "The source deleted offsets {from} to {} before they were copied. Use --recover to resume from offset \
+             {start}, which skips them and deletes all earlier records from the copy.",
             start - 1
         );
         self.fail(asked, MirrorCure::AcceptLoss, why);
@@ -276,12 +277,12 @@ impl<'a> AnswerRound<'a> {
             return true;
         }
         let (cure, effect) = match is_tiered {
-            true => (MirrorCure::CopyAnew, "recreates the topic, since a tier cannot be truncated"),
-            false => (MirrorCure::AcceptLoss, "drops them here too"),
+            true => (MirrorCure::CopyAnew, "recreate the topic, because tiered data cannot be truncated"),
+            false => (MirrorCure::AcceptLoss, "delete them here too"),
         };
         let why = format!(
-            "The source has lost offsets {first} to {}, which were copied, as after an unclean leader election. \
-             --recover {effect}; --stop --force keeps them.",
+            "The source lost offsets {first} to {} after they were copied, possibly in an unclean leader election. Use \
+             --stop --force to keep them, or --recover to {effect}.",
             at.from - 1
         );
         self.fail(asked, cure, why);
@@ -290,20 +291,20 @@ impl<'a> AnswerRound<'a> {
 
     /// Counts an answer that begins with a batch which cannot be stored, and returns what to say of it.
     fn damaged(&mut self, asked: &AskedPartition<'_>, why: &str) -> String {
-        let why = format!("The source's batch at offset {} cannot be stored: {why}", asked.at.from);
+        let why = format!("Cannot store the source's batch at offset {}: {why}", asked.at.from);
         let mut progress = asked.item.progress.lock();
         progress.damaged += 1;
         if progress.damaged < DAMAGED_ANSWERS {
             return why;
         }
         drop(progress);
-        let cure = "--recover tries again, as after the source has elected a leader with a sound copy.";
+        let cure = "Use --recover to retry, for example after the source elects a leader with an intact copy.";
         self.fail(asked, MirrorCure::Retry, format!("{why}. {cure}"))
     }
 
     fn fail(&mut self, AskedPartition { item, at, .. }: &AskedPartition<'_>, cure: MirrorCure, why: String) -> String {
         if item.progress.lock().error.as_ref() != Some(&why) {
-            tracing::error!(mirror = self.shared.link.name, partition = ?item.partition, "mirroring has failed: {why}");
+            tracing::error!(mirror = self.shared.link.name, partition = ?item.partition, "mirroring failed: {why}");
         }
         self.shared.retry(item, why.clone());
         let failure = MirrorFailure { cure, at: at.from, why: why.clone() };
@@ -314,8 +315,8 @@ impl<'a> AnswerRound<'a> {
 
 fn another_log(offset: Offset) -> String {
     format!(
-        "The source has other records at offset {offset} than were copied: the topic was created again, or the source \
-         was restored. --recover deletes the copy and copies the topic again; --stop --force keeps the copy."
+        "The source's records at offset {offset} differ from those copied: the topic was recreated or the source was \
+         restored. Use --recover to delete the copy and copy the topic again, or --stop --force to keep the copy."
     )
 }
 

@@ -69,7 +69,7 @@ impl SourceFetcher<'_> {
     async fn ready<'i>(&mut self, items: &'i [CopyItem]) -> Vec<AskedPartition<'i>> {
         let (link, began) = (&self.shared.link, self.shared.link.env().now());
         if !link.parts.partitions.log_dirs().full().is_empty() {
-            items.iter().for_each(|item| item.progress.lock().error = Some("a disk of this broker is full".into()));
+            items.iter().for_each(|item| item.progress.lock().error = Some("a disk on this broker is full".into()));
             return Vec::new();
         }
         let mut asked = Vec::new();
@@ -157,7 +157,10 @@ impl SourceFetcher<'_> {
         let names: Vec<&str> = notes.keys().copied().collect();
         let view = SourceView::of(&self.shared.link, &self.client, Some(&names)).await?;
         let is_other = |name: &str| matches!(view.original(name, notes[name]), Err(ErrorCode::InconsistentTopicId));
-        names.iter().find(|name| is_other(name)).map_or(Ok(()), |name| Err(format!("{name} is another topic now")))
+        names
+            .iter()
+            .find(|name| is_other(name))
+            .map_or(Ok(()), |name| Err(format!("{name} has a different topic ID at the source now")))
     }
 
     /// Returns the bytes of records in the response.

@@ -64,7 +64,7 @@ pub async fn run(link: Arc<MirrorLink>) {
         if !raises.is_empty()
             && let Err(why) = shared.link.change(MirrorChange::RaiseEpochs(raises)).await
         {
-            tracing::debug!(mirror = shared.link.name, why, "the leader epochs of a mirror cannot be raised");
+            tracing::debug!(mirror = shared.link.name, why, "cannot raise the mirror's leader epochs");
         }
         if !are_all_led {
             ask_at = ask_at.min(env.now() + shared.link.settings.backoff);
@@ -164,8 +164,9 @@ impl MirrorCopier {
     fn leader_of(&self, item: &CopyItem) -> Result<(BrokerAddress, LeaderEpoch), String> {
         let view = self.view.as_ref().map_err(String::clone)?;
         let original = view.original(item.topic(), &item.note);
-        let topic = original.map_err(|code| format!("the source answers {} for the topic", code.name()))?;
-        let (leader, epoch) = view.leader(topic, item.partition.index()).ok_or("it has no leader at the source")?;
+        let topic = original.map_err(|code| format!("the source returned {} for the topic", code.name()))?;
+        let (leader, epoch) =
+            view.leader(topic, item.partition.index()).ok_or("the partition has no leader at the source")?;
         Ok((leader.clone(), epoch))
     }
 }

@@ -46,7 +46,7 @@ pub async fn advance(link: &MirrorLink, image: &ClusterImage) -> bool {
     if !truncated.is_empty()
         && let Err(why) = edit_mirror(&link.parts.metadata, &link.name, MirrorEdit::Truncated(truncated)).await
     {
-        tracing::debug!(mirror = link.name, %why, "the progress of a failback cannot be stored");
+        tracing::debug!(mirror = link.name, %why, "cannot store failback progress");
     }
     is_running
 }
@@ -107,8 +107,8 @@ async fn step(
     }
     if partition.tier_figures().is_some_and(|it| it.runs > 0 && it.tier_end > cut || it.log_start > cut) {
         let why = format!(
-            "The log differs from the source's from offset {cut} on, and a tier cannot be truncated. --recover \
-             recreates the topic here and copies it again."
+            "The log diverges from the source at offset {cut}, and tiered data cannot be truncated. Use --recover to \
+             recreate the topic here and copy it again."
         );
         let failure = MirrorFailure { cure: MirrorCure::CopyAnew, at: at.from, why };
         let failures = BTreeMap::from([(partition.index(), Some(failure))]);
@@ -121,7 +121,7 @@ async fn step(
     }
     let replicas = topic.partition(partition.index()).map_or(&[][..], |it| &it.replicas);
     let awaited = unlevel_replicas(partition, replicas);
-    let why = |id| format!("the failback waits until its replica on broker {id} is truncated, or is reassigned");
+    let why = |id| format!("failback is waiting for the replica on broker {id} to be truncated or reassigned");
     progress.lock().error = awaited.first().map(why);
     awaited.is_empty()
 }

@@ -131,7 +131,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         return Ok(());
     }
     let Some(mut wanted) = source_acls(link).await? else {
-        notices.leave_out(None, "the source has no API for ACLs, so no permissions are copied");
+        notices.leave_out(None, "the source does not support the ACL API, so no ACLs are copied");
         return Ok(());
     };
     let (older, handed_over) = (made(link, OLDER), made(link, HANDED_OVER));
@@ -148,7 +148,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     wanted.retain(|acl| link.settings.acls.has(acl) && (!was_handed_over(acl) || is_of_a_mirror(acl)));
     wanted.retain(|acl| {
         let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
-        let fate = if is_older { "older than the mirror, so it is copied" } else { "taken for the source's fence" };
+        let fate = if is_older { "older than the mirror, so it is copied" } else { "skipped as a cutover fence" };
         if may_be_fence(acl) {
             notices.leave_out(Some(&acl.pattern.name), format!("the ACL that denies Write to User:* is {fate}"));
         }
@@ -158,8 +158,8 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         Err(why) if why.code() == ErrorCode::SecurityDisabled && !wanted.is_empty() => {
             let count = wanted.len();
             return Err(format!(
-                "this cluster has no authorizer for the {count} ACLs of the source: set authorizer.class.name, or \
-                 acls.exclude=* with --alter"
+                "cannot copy the source's {count} ACLs because this cluster has no authorizer: set \
+                 authorizer.class.name, or set acls.exclude=* with --alter"
             ));
         }
         Err(why) if why.code() == ErrorCode::SecurityDisabled => return Ok(()),
@@ -199,7 +199,7 @@ async fn source_acls(link: &MirrorLink) -> Result<Option<Vec<Acl>>, String> {
     match link.source.describe_acls(&AclFilter::ALL).await {
         Err(why) if why.code() == ErrorCode::SecurityDisabled => Ok(Some(Vec::new())),
         Err(why) if why.code() == ErrorCode::UnsupportedVersion => Ok(None),
-        described => described.map(Some).map_err(|why| format!("{why}; acls.exclude=* leaves the ACLs out")),
+        described => described.map(Some).map_err(|why| format!("{why}; set acls.exclude=* to skip ACLs")),
     }
 }
 
@@ -207,7 +207,10 @@ async fn copy_quotas(link: &MirrorLink, local: &KafkaClient, notices: &mut Notic
     let mut wanted = match link.source.describe_quotas().await {
         Err(why) if why.code() == ErrorCode::UnsupportedVersion => return Ok(()),
         Err(why) if why.code() == ErrorCode::ClusterAuthorizationFailed => {
-            notices.add(Area::Quotas.error(None, format!("{why}; they need DescribeConfigs on the cluster")), false);
+            notices.add(
+                Area::Quotas.error(None, format!("{why}; copying quotas requires DescribeConfigs on the cluster")),
+                false,
+            );
             return Ok(());
         }
         described => described?,
@@ -219,7 +222,7 @@ async fn copy_quotas(link: &MirrorLink, local: &KafkaClient, notices: &mut Notic
         let [theirs, ours] = [&wanted, &has].map(|quotas| quotas.get(owner));
         if ours.is_some() && !made.contains(&quota_note(owner)) {
             if theirs.is_some_and(|theirs| Some(theirs) != ours) {
-                notices.leave_out(None, format!("{owner} keeps the quotas that it has in this cluster"));
+                notices.leave_out(None, format!("{owner} keeps its existing quotas in this cluster"));
             }
             continue;
         }

@@ -38,7 +38,7 @@ pub async fn source_ends(
     let unknown = |name: &PartitionName, why| {
         Area::Source.error(
             Some(&name.topic),
-            format!("the source does not tell the end of partition {}: {why}", name.partition),
+            format!("cannot get the end offset of partition {} from the source: {why}", name.partition),
         )
     };
     found.map(|(name, end)| end.map_err(|why| unknown(&name, why)).map(|end| (name, end))).collect()
@@ -77,7 +77,7 @@ impl CatchUpMarks {
         if !reached.is_empty()
             && let Err(why) = link.change(MirrorChange::CaughtUp(reached)).await
         {
-            tracing::debug!(mirror = link.name, why, "the progress of a mirror cannot be stored");
+            tracing::debug!(mirror = link.name, why, "cannot store mirror progress");
         }
     }
 }

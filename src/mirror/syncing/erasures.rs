@@ -40,7 +40,7 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     let sees_all = copies.all(|(topic, _)| view.topics.contains_key(&*topic.name));
     let mut notices = Notices::of(Area::Erasures);
     for note in made(link, UNSHARED) {
-        let why = "the source has missed an erasure of this cluster, and still serves those records. Repeat it there";
+        let why = "the source missed an erasure in this cluster and still serves those records. Repeat it there";
         notices.leave_out(note.strip_prefix(UNSHARED), why);
     }
     let repeated = repeat(link, local, (last.map_or(0, |(id, _)| id), Vec::new()), sees_all).await;
@@ -79,9 +79,9 @@ pub async fn exchange(
                 continue;
             };
             if reaches_new_records(order, epochs) {
-                return Err(overlap(order, "in this cluster would also erase later records of the source"));
+                return Err(overlap(order, "in this cluster would also erase newer records from the source"));
             }
-            link.parts.metadata.give_order(new).await.map_err(|why| format!("order {}: {why}", order.id))?;
+            link.parts.metadata.give_order(new).await.map_err(|why| format!("erasure job {}: {why}", order.id))?;
             unshared.insert(format!("{UNSHARED}{}", order.topic));
         }
         let Some(next) = next.filter(|next| (asked.after + 1..latest).contains(next)) else { break };
@@ -130,7 +130,7 @@ async fn repeat(
             let new = local_order(link, order, |note| note.source_id)?;
             if let Some(new) = new.filter(|new| !known.as_ref().is_some_and(|it| it.contains(&(new.topic, new.salt)))) {
                 let given = edit_mirror(&link.parts.metadata, &link.name, MirrorEdit::Erase(new, link.env().wall_ms()));
-                given.await.map_err(|why| format!("order {}: {why}", order.id))?;
+                given.await.map_err(|why| format!("erasure job {}: {why}", order.id))?;
             }
         }
         let Some(seen) = next.or(orders.last().map(|it| it.id)).filter(|seen| *seen > asked.after) else {
@@ -170,8 +170,8 @@ fn local_order(
     let hashes: Option<Vec<u128>> = order.hashes.iter().map(|hash| from_hex(hash)).collect();
     let (salt, hashes) = from_hex(&order.salt).zip(hashes.filter(|it| !it.is_empty())).ok_or_else(|| {
         format!(
-            "the source hides the keys of its erasure {}: give the login ClusterAction there, or set erasures.exclude \
-             with --alter",
+            "the source withholds the keys of erasure job {}: grant the mirror's principal ClusterAction there, or set \
+             erasures.exclude with --alter",
             order.id
         )
     })?;

@@ -19,7 +19,7 @@ pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopi
         let expiring = reported().filter_map(|(index, it)| Some((index, it.expiring.as_ref()?)));
         forecasts.extend(expiring.map(|(index, forecast)| (PartitionName::new(&topic.name, index), forecast)));
         if let skipped @ 1.. = reported().map(|(_, progress)| progress.skipped).sum::<i64>() {
-            let why = format!("the source deleted {} during the first copy", counted(skipped, "offset"));
+            let why = format!("the source deleted {} during the initial copy", counted(skipped, "offset"));
             notices.leave_out(Some(&topic.name), why);
         }
     }
@@ -33,8 +33,8 @@ pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopi
         }
         for (topic, (unread, limits)) in by_topic.into_iter().filter(|(_, (unread, _))| *unread > 0) {
             let text = format!(
-                "after the stop, retention deletes {} of {topic} that it has not read. {} on the topic at the source \
-                 keeps them",
+                "after cutover, retention will delete {} of {topic} that the group has not read. Set {} on the source \
+                 topic to keep them",
                 counted(unread, "record"),
                 limits.remedy()
             );

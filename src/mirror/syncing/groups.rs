@@ -29,8 +29,8 @@ use ottla_client::{
 use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
 
 const GROUPS_AT_ONCE: usize = 64;
-const RESOLVE: &str = "Stop its members here and delete its offsets with `ottla groups delete`, or keep them by adding \
-                       it to groups.exclude with --alter";
+const RESOLVE: &str = "Stop the group's members here and delete its offsets with `ottla groups delete`, or keep them \
+                       by adding the group to groups.exclude with --alter";
 
 /// Which copy of the offsets this is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -104,8 +104,8 @@ impl GroupCopier {
             let copied = positions.iter().filter(|(name, _)| seen.commits.contains_key(*name));
             if let repeats @ 1.. = copied.map(|(_, position)| position.repeats).sum::<i64>() {
                 let text = format!(
-                    "up to {} that it has completed at the source will be delivered again here, unless it finishes all \
-                     its records before the stop",
+                    "up to {} already completed at the source will be redelivered here, unless the group finishes all \
+                     its records before cutover",
                     counted(repeats, "record")
                 );
                 notices.add(MirrorNotice { is_error: false, ..about(&seen.listing.id, text) }, false);
@@ -119,7 +119,8 @@ impl GroupCopier {
         let moved =
             self.read(link, GroupRound::Last, &mut notices).await.map_err(|why| Area::Groups.error(None, why))?;
         let moved = moved.filter(|_| !sabotage::on(sabotage::LastOffsetsUncopied));
-        let moved = moved.map(|group| about(&group, "it still commits at the source: stop its consumers".into()));
+        let moved =
+            moved.map(|group| about(&group, "still committing offsets at the source: stop its consumers".into()));
         moved.or(notices.into_blocking()).map_or(Ok(()), Err)
     }
 
@@ -165,7 +166,7 @@ impl GroupCopier {
             before.values_mut().for_each(|seen| seen.settled = None);
         }
         if let Some(name) = stable.iter().find(|name| view.original(name, &topics[*name]).is_err()) {
-            notices.fail(Some(name), "the source does not tell of it, so its offsets cannot be copied");
+            notices.fail(Some(name), "not found in the source's metadata, so its group offsets cannot be copied");
         }
         topics.retain(|name, note| view.original(name, note).is_ok());
         for (listing, commits) in listings.into_iter().zip(found) {
@@ -215,7 +216,7 @@ impl GroupCopier {
         }
         let joined = match local.list_groups().await {
             Ok(groups) => groups.into_iter().filter(|it| !it.protocol_type.is_empty()).map(|it| it.id).collect(),
-            Err(why) => return notices.fail(None, format!("the groups of this cluster cannot be listed: {why}")),
+            Err(why) => return notices.fail(None, format!("cannot list the groups in this cluster: {why}")),
         };
         let partitions: BTreeSet<_> = due.iter().flat_map(|seen| seen.commits.keys().cloned()).collect();
         let ends = known_ends(local, &Vec::from_iter(partitions)).await;
@@ -235,7 +236,8 @@ impl GroupCopier {
                         }
                     }
                     Ok(LeftOffsets { waiting, .. }) if !waiting.is_empty() => {
-                        let why = format!("its offset for {} waits until the copy has reached it", waiting[0]);
+                        let why =
+                            format!("its offset for {} will be copied once the mirror reaches that offset", waiting[0]);
                         notices.add(hint(why), waiting.iter().any(|name| writer.stopping.contains(&name.topic)));
                     }
                     Ok(_) => seen.settled = Some(now),
@@ -348,7 +350,7 @@ impl OffsetWriter<'_> {
                 }
                 OffsetFate::Keep => {
                     let (here, source) = (here.unwrap_or(-1), commit.offset);
-                    let why = format!("it is at offset {here} of {name} here, and at {source} at the source");
+                    let why = format!("its offset for {name} is {here} in this cluster but {source} at the source");
                     left.kept.insert(name.topic.clone(), why);
                 }
                 OffsetFate::Wait => {}
@@ -366,14 +368,14 @@ impl OffsetWriter<'_> {
             Ok(codes) => codes
                 .into_iter()
                 .find(|(_, code)| code.is_error())
-                .map(|(name, code)| (code, format!("this cluster answers {} for {name}", code.name()))),
+                .map(|(name, code)| (code, format!("this cluster returned {} for {name}", code.name()))),
             Err(why) => Some(failed(why)),
         };
         match rejected {
             Some((ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup, _)) => {
                 let differing =
                     offsets.iter().filter(|(name, offset)| here.get(*name).map(|it| it.offset) != Some(**offset));
-                let why = |name| format!("it has members in this cluster, so it cannot get its offset for {name}");
+                let why = |name| format!("cannot copy its offset for {name}: it has members in this cluster");
                 left.kept.extend(differing.map(|(name, _)| (name.topic.clone(), why(name))));
                 return Ok(left);
             }
@@ -390,7 +392,8 @@ async fn copy_settings(link: &MirrorLink, local: &KafkaClient, notices: &mut Not
     let listed = match link.source.list_config_resources(&ConfigResource::Group(String::new())).await {
         Err(why) if why.code() == ErrorCode::UnsupportedVersion => return Ok(()),
         Err(why) if why.code() == ErrorCode::ClusterAuthorizationFailed => {
-            notices.add(Area::Groups.error(None, "their settings need DescribeConfigs on the cluster"), false);
+            notices
+                .add(Area::Groups.error(None, "copying group settings requires DescribeConfigs on the cluster"), false);
             return Ok(());
         }
         listed => listed?,
@@ -405,7 +408,7 @@ async fn copy_settings(link: &MirrorLink, local: &KafkaClient, notices: &mut Not
             Ok(_) => alter(local, ConfigResource::Group(id.clone()), &has, &wanted).await,
             Err(why) => Err(why.to_string()),
         };
-        altered.unwrap_or_else(|why| notices.add(about(id, format!("its settings are not copied: {why}")), false));
+        altered.unwrap_or_else(|why| notices.add(about(id, format!("cannot copy its settings: {why}")), false));
     }
     Ok(())
 }

@@ -163,7 +163,7 @@ impl MirrorSyncer<'_> {
         let settings = topic_settings::copy(link, local, view).await;
         let erasures = erasures::copy(link, local, view).await;
         let access = match failback::awaits_access(link) {
-            true => Err(Area::Failback.error(None, "ACLs and users wait until the failback has saved all records")),
+            true => Err(Area::Failback.error(None, "ACLs and users are copied once failback has saved all records")),
             false => access::copy(link, local).await.and(self.users.copy(link, round == GroupRound::Last).await),
         };
         let groups = self.groups.copy(link, local, round).await;

@@ -80,7 +80,7 @@ impl Notices {
         let known: BTreeSet<_> = notices.iter().filter(|it| it.is_error).map(|it| (&it.topic, &it.group)).collect();
         for new in self.all.iter().filter(|it| it.is_error && !known.contains(&(&it.topic, &it.group))).take(10) {
             let MirrorNotice { area, topic, group, text, .. } = new;
-            tracing::warn!(mirror = link.name, area, topic, group, why = text, "a mirror cannot copy something");
+            tracing::warn!(mirror = link.name, area, topic, group, why = text, "mirror synchronization error");
         }
         if let Area::Groups = self.area {
             // A coordinator that is loading fails one round.

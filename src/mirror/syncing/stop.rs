@@ -46,21 +46,23 @@ impl DrainedStop {
             return Ok(());
         }
         if let Some(name) = moved {
-            return waits(name, "still gets records at the source: stop its producers".into());
+            return waits(name, "is still receiving records at the source: stop its producers".into());
         }
         for (name, end) in ends {
             match (stable.get(name), copied.get(name)) {
                 (Some(open), _) if open < end => {
-                    return waits(name, format!("has an open transaction at the source, from offset {open}"));
+                    return waits(name, format!("has an open transaction at the source, starting at offset {open}"));
                 }
                 (_, Some(copied)) if copied == end => {}
-                (_, Some(copied)) => return waits(name, format!("ends at {copied} here, and at {end} at the source")),
+                (_, Some(copied)) => {
+                    return waits(name, format!("ends at offset {copied} here but {end} at the source"));
+                }
                 (_, None) => return waits(name, "has no leader in this cluster".into()),
             }
         }
         match now - since >= quiet {
             true => Ok(()),
-            false => Err(Area::Source.error(None, "the source has to stay quiet for ottla.mirror.stop.quiet.ms")),
+            false => Err(Area::Source.error(None, "waiting for the source to be idle for ottla.mirror.stop.quiet.ms")),
         }
     }
 }
@@ -71,11 +73,11 @@ pub fn partitions(link: &MirrorLink, is_forced: bool) -> Result<Vec<PartitionNam
     let topics = MirroredTopic::existing(&image, &link.name);
     for (topic, note) in topics.filter(|(_, note)| note.is_stopping() && note.is_forced == is_forced) {
         if let Some(failure) = note.failures.values().next().filter(|_| !is_forced) {
-            let why = format!("it has failed: {}", failure.why.trim_end_matches('.'));
+            let why = format!("mirroring failed: {}", failure.why.trim_end_matches('.'));
             return Err(Area::Topics.error(Some(&topic.name), why));
         }
         if !is_forced && Failback::running(&image, topic).is_some() {
-            return Err(Area::Failback.error(Some(&topic.name), "its failback has not ended: run --failback again"));
+            return Err(Area::Failback.error(Some(&topic.name), "failback is not complete: run --failback again"));
         }
         partitions.extend(partitions_of(topic));
     }
@@ -88,7 +90,7 @@ pub async fn check_identity(link: &MirrorLink, local: &KafkaClient, ends: &Parti
     for (name, verdict) in Box::pin(check_last_batches(link, local, filled.collect())).await {
         let why = match verdict {
             Ok(true) => continue,
-            Ok(false) => "ends with other records at the source".into(),
+            Ok(false) => "ends with different records at the source".into(),
             Err(why) => format!("cannot be compared with the source: {why}"),
         };
         return Err(Area::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)));
@@ -102,7 +104,7 @@ pub async fn promote(link: &MirrorLink, ends: &PartitionEnds, is_forced: bool) -
     ends.iter().for_each(|(name, end)| by_topic.entry(name.topic.clone()).or_default().push(*end));
     let stopped = link.change(MirrorChange::Promote { ends: by_topic, is_forced }).await;
     let topics = stopped.map_err(|why| Area::Topics.error(None, why))?.len();
-    tracing::info!(mirror = link.name, topics, is_forced, "mirroring has stopped, and its topics are writable");
+    tracing::info!(mirror = link.name, topics, is_forced, "mirroring stopped, topics are now writable");
     Ok(())
 }
 
@@ -144,7 +146,7 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
             if late.insert(index, *end).is_none() && !note.is_forced {
                 tracing::error!(
                     mirror = link.name, topic = %topic.name, partition = index, offset = stop, source_end = end,
-                    "records have reached the source after the stop, and are not in this cluster"
+                    "records were written to the source after cutover and are missing from this cluster"
                 );
             }
         }
@@ -153,7 +155,7 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
     if !changes.is_empty()
         && let Err(why) = link.change(MirrorChange::Late(changes)).await
     {
-        tracing::debug!(mirror = link.name, why, "late records of a mirror cannot be noted");
+        tracing::debug!(mirror = link.name, why, "cannot store the offsets of records written after cutover");
     }
 }
 

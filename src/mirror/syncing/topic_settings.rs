@@ -58,8 +58,10 @@ pub async fn wanted<'a>(
     let (described, encrypted) = match ask.await {
         Ok(answers) => answers,
         Err(why) if why.code() == ErrorCode::UnsupportedVersion => {
-            notices
-                .leave_out(None, "the source has no API for the settings of topics, so this cluster's defaults apply");
+            notices.leave_out(
+                None,
+                "the source does not support describing topic settings, so this cluster's defaults apply",
+            );
             return topics.into_iter().map(|name| (name, Ok(SettingMap::new()))).collect();
         }
         Err(why) => return topics.into_iter().map(|name| (name, Err(why.to_string()))).collect(),

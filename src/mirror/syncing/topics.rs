@@ -25,9 +25,9 @@ const PARTITIONS_AT_ONCE: usize = 2000;
 const HIDDEN_INTERVAL: Duration = Duration::from_secs(300);
 
 const EXCLUDE: &str = "add it to topics.exclude with --alter";
-const DELETED: &str = "The topic was deleted at the source. --stop --force keeps the copy; else delete it.";
-const REPLACED: &str = "The topic was deleted at the source and created again. --stop --force keeps the copy of the \
-                        old one; delete it to copy the new one.";
+const DELETED: &str = "The topic was deleted at the source. Use --stop --force to keep the copy, or delete it.";
+const REPLACED: &str = "The topic was deleted and recreated at the source. Use --stop --force to keep the old copy, or \
+     delete it to mirror the new topic.";
 
 /// What the last round has seen.
 #[derive(Default)]
@@ -62,13 +62,18 @@ impl TopicAdopter {
         };
         let new = new_topics(link, &image, (view, definition), &is_chosen, &mut notices);
         for name in self.hidden(link, view, &is_chosen).await {
-            notices.fail(Some(name), format!("the mirror's login may not describe it: allow that, or {EXCLUDE}"));
+            notices.fail(
+                Some(name),
+                format!("the mirror's principal is not authorized to describe it: grant Describe, or {EXCLUDE}"),
+            );
         }
         // A topic must not exist without its settings even for a moment.
         for (name, settings) in wanted(link, new.keys().copied(), &mut Notices::of(Area::Settings)).await {
             match settings {
                 Ok(settings) => adopted.push(told(link, name, new[name], settings)),
-                Err(why) => notices.fail(Some(name), format!("it is not copied, since its settings are not: {why}")),
+                Err(why) => {
+                    notices.fail(Some(name), format!("not copied because its settings cannot be copied: {why}"))
+                }
             }
         }
         while !adopted.is_empty() {
@@ -149,16 +154,14 @@ impl TopicAdopter {
                 }
                 Err(code) => {
                     notices.add(
-                        Area::Topics.error(Some(&topic.name), format!("the source answers {}", code.name())),
+                        Area::Topics.error(Some(&topic.name), format!("the source returned {}", code.name())),
                         false,
                     );
                     continue;
                 }
             };
             if note.failures.get(&WHOLE_TOPIC).map(|failure| failure.why.as_str()) != why {
-                why.inspect(
-                    |why| tracing::error!(mirror = link.name, topic = %topic.name, "mirroring has failed: {why}"),
-                );
+                why.inspect(|why| tracing::error!(mirror = link.name, topic = %topic.name, "mirroring failed: {why}"));
                 let failure = why.map(|why| MirrorFailure { cure: MirrorCure::Retry, at: -1, why: why.to_owned() });
                 link.change(MirrorChange::Fail { topic: note.id, failures: [(WHOLE_TOPIC, failure)].into() }).await?;
             }
@@ -187,26 +190,26 @@ fn new_topics<'a>(
                 {
                     continue;
                 }
-                let what = if is_replaced { "it was created again at" } else { "records reached" };
-                format!("{what} the source after its stop. Delete it here and --start it again, or {EXCLUDE}")
+                let what = if is_replaced { "it was recreated at" } else { "records reached" };
+                format!("{what} the source after cutover. Delete the topic here and --start it again, or {EXCLUDE}")
             }
             (topic, Some(here), Some(note)) if here.id.0 == note.id => {
                 let has = here.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0);
                 if let Some(wanted) = topic.as_ref().ok().map(|it| factor(link, it)).filter(|wanted| *wanted > has) {
-                    let remedy = format!("`ottla balance --replication-factor {wanted}` raises it");
+                    let remedy = format!("Run `ottla balance --replication-factor {wanted}` to raise it");
                     notices.leave_out(Some(name), format!("its replication factor is {has}, not {wanted}. {remedy}"));
                 }
                 continue;
             }
             (_, Some(_), _) => {
-                "it is not copied, since this cluster has a topic of that name: delete that, or exclude it".into()
+                "not copied because a topic with this name already exists in this cluster: delete or exclude it".into()
             }
             (_, None, Some(_)) => {
-                format!("it was stopped and then deleted here. --start copies it again; else {EXCLUDE}")
+                format!("deleted in this cluster after cutover. Use --start to copy it again, or {EXCLUDE}")
             }
-            (Err(code), ..) => format!("it is not copied, since the source answers {}", code.name()),
+            (Err(code), ..) => format!("not copied because the source returned {}", code.name()),
             (Ok(_), ..) if link.settings.replication_factor > Some(brokers) => {
-                format!("it is not copied, since replication.factor is above the {brokers} brokers that take replicas")
+                format!("not copied because replication.factor exceeds the number of eligible brokers ({brokers})")
             }
             (Ok(topic), ..) => {
                 new.insert(name.as_str(), topic);

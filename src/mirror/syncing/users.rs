@@ -43,7 +43,8 @@ impl UserCopier {
                 if link.source.describe_users(None).await.is_ok_and(|users| !users.is_empty()) {
                     notices.leave_out(
                         None,
-                        "they are copied only if the source's authorizer gives the login ClusterAction",
+                        "users are copied only if the source's authorizer grants ClusterAction to the mirror's \
+                         principal",
                     );
                 }
                 Ok(())
@@ -70,7 +71,8 @@ async fn copy_users(
         !has.contains_key(note) && revoked.contains(&format!("{REVOKED}{note}"))
     };
     for (_, UserCredential { user, .. }) in wanted.extract_if(.., is_revoked) {
-        notices.leave_out(None, format!("this cluster deleted {user} before the failover, so that user is not copied"));
+        notices
+            .leave_out(None, format!("user {user} is not copied because this cluster deleted it before the failover"));
     }
     let (made, handed_over, config) = (made(link, USER), made(link, HANDED_OVER), link.parts.config.load_full());
     let own_users = BTreeSet::from_iter(has.iter().filter(|(note, _)| !made.contains(*note)).map(|(_, it)| &it.user));
@@ -82,7 +84,7 @@ async fn copy_users(
     if !kept.is_empty() {
         let named = Vec::from_iter(kept.iter().take(NAMED_MAX).copied()).join(", ");
         let more = if kept.len() > NAMED_MAX { " and others" } else { "" };
-        notices.leave_out(None, format!("this cluster keeps its own passwords for {named}{more}"));
+        notices.leave_out(None, format!("this cluster keeps its own SCRAM credentials for {named}{more}"));
     }
     let is_super =
         |user: &str| config.broker().super_users.split(';').any(|it| it.trim().strip_prefix("User:") == Some(user));

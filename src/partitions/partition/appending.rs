@@ -30,7 +30,8 @@ use ottla_storage::producers::TransactionMarker;
 const COMPRESSED_AT_ONCE_BYTES: usize = 64 * 1024;
 
 /// The one policy that refuses a batch.
-const MIRRORED: &str = "The topic is a mirror of another cluster, and read-only until `ottla cluster-mirrors --stop`.";
+const MIRRORED: &str =
+    "The topic is mirrored from another cluster and is read-only until `ottla cluster-mirrors --stop` is run.";
 
 /// Where a batch comes from (Kafka's `AppendOrigin`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]

@@ -160,7 +160,7 @@ impl Partition {
         figures.utilization = pass.utilization();
         if pass.end() <= pass.begin() {
             return Err(CleaningError::Uncleanable(
-                "log.cleaner.dedupe.buffer.size does not hold the keys of a batch".into(),
+                "log.cleaner.dedupe.buffer.size is too small for the keys of one batch".into(),
             ));
         }
         for chunk in pass.chunks() {

@@ -183,7 +183,7 @@ impl Partition {
     /// Takes erased records out of what was read. It decompresses.
     pub(super) fn filtered(&self, mut read: Read, erasures: &Erasures) -> Result<Read, ErrorCode> {
         erasures.filter_all(&mut read.batches).map_err(|error| {
-            tracing::error!(partition = %self.name(), %error, "cannot take erased records out of a batch");
+            tracing::error!(partition = %self.name(), %error, "cannot remove erased records from a batch");
             ErrorCode::CorruptMessage
         })?;
         Ok(read)

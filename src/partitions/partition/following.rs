@@ -70,7 +70,7 @@ impl From<FollowerRefused> for FollowerError {
         match refused {
             FollowerRefused::Unsound(why) => FollowerError::Invalid(why),
             FollowerRefused::Overlap { base, log_end } => {
-                FollowerError::Invalid(format!("a batch begins at {base}, before the end of the log at {log_end}"))
+                FollowerError::Invalid(format!("a batch starts at offset {base}, below the log end offset {log_end}"))
             }
             FollowerRefused::Storage(code) => FollowerError::Storage(code),
         }
@@ -311,7 +311,7 @@ impl Partition {
             let mut core = self.core.lock();
             core.check_position(at)?;
             if producers.is_some() {
-                tracing::info!(partition = %self.name(), at.from, offset, "starting behind the records in the tier");
+                tracing::info!(partition = %self.name(), at.from, offset, "starting after the last tiered offset");
             } else if at.from > 0 {
                 tracing::warn!(
                     partition = %self.name(), at.from, offset,

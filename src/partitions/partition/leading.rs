@@ -256,7 +256,7 @@ impl Partition {
         if self.with_isr_rules(|rules| replicas.propose_recovered(rules)) {
             tracing::info!(
                 partition = %self.name(),
-                "leader is recovering from an unclean leader election with the records it has"
+                "leader is recovering from an unclean leader election using its local log"
             );
             self.replication.queues.isr_changes.add(self.id);
         }

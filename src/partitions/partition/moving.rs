@@ -168,7 +168,7 @@ impl Partition {
         if let Err(failure) = replaced.destroy_and_tell(deleted) {
             tracing::warn!(
                 partition = %self.name(), %failure,
-                "cannot delete the source log of a replica move, it stays until restart"
+                "cannot delete the source log of a replica move, keeping it until restart"
             );
         }
     }
@@ -371,7 +371,7 @@ fn append_copied(
     done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
 ) -> Result<bool, String> {
     let appended = future.append_copied(log, copied, (span_ms_max, is_last), done);
-    appended.map_err(|code| format!("the directory refuses records ({code:?})"))
+    appended.map_err(|code| format!("the destination directory rejected the records ({code:?})"))
 }
 
 #[cfg(test)]

@@ -136,7 +136,10 @@ impl Partition {
         let differs = own.zip(core.epoch_in_tier(end - 1)).is_some_and(|(own, tiered)| own != tiered);
         if log.log_end() < end || ((is_unclean || has_adopted) && differs) {
             let log_end = log.log_end();
-            tracing::warn!(partition = %self.name(), log_end, end, "leader lacks the end of the tier, starting there");
+            tracing::warn!(
+                partition = %self.name(), log_end, end,
+                "leader's log is behind or diverges from tiered storage, starting after the last tiered offset"
+            );
             if self.restart_log(core, end, Producers::new()).is_err() {
                 core.go_offline(ErrorCode::KafkaStorageError);
             }

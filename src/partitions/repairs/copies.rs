@@ -49,11 +49,11 @@ impl NoCopy {
     pub(super) fn describe(self, broker: BrokerId) -> String {
         match self {
             NoCopy::Unreachable => format!("broker {broker} is unavailable"),
-            NoCopy::Refused(ErrorCode::CorruptMessage) => format!("the copy on broker {broker} is damaged too"),
+            NoCopy::Refused(ErrorCode::CorruptMessage) => format!("the copy on broker {broker} is also damaged"),
             NoCopy::Refused(ErrorCode::OffsetOutOfRange) | NoCopy::Incomplete => {
                 format!("broker {broker} does not have these offsets")
             }
-            NoCopy::Refused(code) => format!("broker {broker} responds with {}", code.name()),
+            NoCopy::Refused(code) => format!("broker {broker} returned {}", code.name()),
             NoCopy::Different => format!("the copy on broker {broker} has different batches"),
         }
     }
@@ -115,7 +115,7 @@ impl OtherReplicas {
     ) -> Result<(Vec<(Range<Offset>, Bytes)>, Offset), NoCopy> {
         let peer = self.0.lock().get(&broker).cloned().ok_or(NoCopy::Unreachable)?;
         let response = peer.call(VERSION, &request(id, from), TIMEOUT).await.map_err(|failed| {
-            tracing::debug!(%broker, %failed, "fetch for a repair failed");
+            tracing::debug!(%broker, %failed, "repair fetch failed");
             self.0.lock().remove(&broker);
             NoCopy::Unreachable
         })?;

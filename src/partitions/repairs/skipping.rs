@@ -16,7 +16,7 @@ use ottla_storage::log::repairing::DamagedExtent;
 pub(super) async fn skip_all(job: &mut RepairJob, (brokers, others): (&[BrokerId], &OtherReplicas)) -> SkipOutcome {
     let partition = job.repair.partition.clone();
     if partition.leader_epoch().is_none() && !job.unreadable().is_empty() {
-        return Err("this broker no longer leads the partition. Run the command again".into());
+        return Err("this broker is no longer the partition leader. Run the command again".into());
     }
     for part in &mut job.extents {
         for &broker in brokers {
@@ -27,7 +27,7 @@ pub(super) async fn skip_all(job: &mut RepairJob, (brokers, others): (&[BrokerId
     while let Some((extent, live)) = job.extents.last() {
         job.repair.skip(extent).await?;
         let offsets = describe_offsets(std::slice::from_ref(live));
-        tracing::warn!(?partition, offsets, "skipped unreadable records as ordered, they are lost");
+        tracing::warn!(?partition, offsets, "skipped unreadable records on request, they are permanently lost");
         job.extents.pop();
     }
     Ok(skipped)

@@ -56,10 +56,11 @@ pub fn open_repaired(env: &Env, locked: &LockedDir, options: &DirOptions, has_pe
     }
     match outcome {
         Err(why) if has_peers && is_damage(&StorageFailure(why.clone())) => {
-            let moved_to = set_aside(path).map_err(|error| format!("{why}; cannot set the records aside: {error}"))?;
+            let moved_to =
+                set_aside(path).map_err(|error| format!("{why}; cannot move the damaged records aside: {error}"))?;
             tracing::error!(
                 path = %path.display(), reason = why, moved_to,
-                "cannot open the records of a log directory, fetching its replicas again"
+                "cannot open the records in a log directory, re-replicating its partitions"
             );
             DataDir::open(env, locked, options)
         }
@@ -231,7 +232,7 @@ impl DirCare<'_> {
             fs::rename(folder, &to)?;
             File::open(self.0.path.join(SET_ASIDE))?.sync_all()?;
             if verdict == SetAsideVerdict::Kept {
-                tracing::warn!(path = %to.display(), "damaged records may be the only copy, delete them by hand");
+                tracing::warn!(path = %to.display(), "damaged records may be the only copy, delete them manually");
             }
         }
         Ok(())
@@ -244,7 +245,7 @@ impl DirCare<'_> {
             folders.into_iter().partition(|folder| folder.extension().is_some_and(|it| it == REPLACED));
         for folder in replaced {
             remove(&folder)?;
-            tracing::info!(path = %folder.display(), "deleted damaged records that were fetched again");
+            tracing::info!(path = %folder.display(), "deleted damaged records that have been re-replicated");
         }
         if left.is_empty() { remove(&self.0.path.join(SET_ASIDE)) } else { Ok(()) }
     }

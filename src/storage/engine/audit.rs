@@ -24,7 +24,7 @@ pub(super) fn audit(
     visit_block_rows(view, &(0..ID_END), &mut |row| {
         let ids = row.ids();
         if ids.start < std::mem::replace(&mut end, ids.end) {
-            wrong.push((row.file(), format!("{} overlaps the block before it", shown(ids.start))));
+            wrong.push((row.file(), format!("{} overlaps the previous block", shown(ids.start))));
         }
         let (live, length, ranges) = counted.entry(row.file()).or_default();
         *live += row.live_bytes();
@@ -42,7 +42,7 @@ pub(super) fn audit(
         let (live, length, ranges) = counted.remove(&file).unwrap_or_default();
         let mut report = |what: String| wrong.push((file, what));
         if live != row.live || (live < row.stored && !row.has_garbage()) {
-            report(format!("its blocks have {live} live bytes, its row says {row:?}"));
+            report(format!("its blocks have {live} live bytes, but the index has {row:?}"));
         }
         if live > 0 && length_of(file).is_none_or(|found| found < length) {
             report(format!("it is missing, or shorter than the {length} bytes of its blocks"));
@@ -54,13 +54,13 @@ pub(super) fn audit(
             before.is_some_and(|known| range.end <= known.end)
         };
         ranges.iter().filter(|range| !is_known(range)).for_each(|range| {
-            report(format!("{} is outside the ranges that its row lists", shown(range.start)));
+            report(format!("{} is outside the ranges indexed for this file", shown(range.start)));
         });
         if file & SEALED != 0 && file >= next_file {
-            report("its number would be given again".into());
+            report("its file number would be reused".into());
         }
     }
-    wrong.extend(counted.into_keys().map(|file| (file, "blocks point to it, and it has no row".to_owned())));
+    wrong.extend(counted.into_keys().map(|file| (file, "blocks refer to it, but it is not in the index".to_owned())));
     audit_unsealed(view, &mut wrong)?;
     Ok(wrong)
 }

@@ -90,7 +90,7 @@ impl BatchRead<'_, '_> {
         let deadline = env.now() + FETCH_TIME_MAX;
         if self.store.files.reading().is_stalled() {
             // Each further read would block one more thread.
-            return Err(StorageFailure("reads from the disk hang".into()));
+            return Err(StorageFailure("disk reads are stalled".into()));
         }
         let is_slowed = IoClass::of_thread() == IoClass::Consumer && self.store.files.scheduler().is_limiting();
         let (bytes_max, reads_max) = if is_slowed { SLOWED_STEP } else { (STEP_BYTES_MAX, STEP_READS_MAX) };

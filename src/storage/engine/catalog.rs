@@ -113,7 +113,7 @@ impl Sealing {
             Some(&[VERSION, converted, a, b, c, d]) => {
                 Ok(Sealing { next_file: u32::from_be_bytes([a, b, c, d]), is_converted: converted == 1 })
             }
-            Some(_) => Err(StorageFailure("malformed row of the progress of sealing".into())),
+            Some(_) => Err(StorageFailure("malformed sealing progress row".into())),
         }
     }
 }
@@ -158,7 +158,7 @@ pub(super) fn ranges_of(view: &dyn RowView, file: FileNumber) -> Result<Vec<Rang
         let log = range.get_u32();
         id_in(log, range.get_u64())..id_in(log, range.get_u64()) + 1
     };
-    Ok(ranges.ok_or_else(|| malformed("list of ranges", file))?.chunks(RANGE_BYTES).map(decode).collect())
+    Ok(ranges.ok_or_else(|| malformed("range list", file))?.chunks(RANGE_BYTES).map(decode).collect())
 }
 
 /// Visits the number of logs that each sealed file was made with, in order.

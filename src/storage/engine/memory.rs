@@ -296,7 +296,7 @@ impl DiskFaults<'_> {
 impl MountedDisk {
     fn state(&self) -> io::Result<MutexGuard<'_, DiskState>> {
         let state = self.disk.0.lock();
-        if state.power_cuts == self.power_cuts { Ok(state) } else { Err(io::Error::other("the power was cut")) }
+        if state.power_cuts == self.power_cuts { Ok(state) } else { Err(io::Error::other("simulated power failure")) }
     }
 
     fn writable(&self) -> io::Result<MutexGuard<'_, DiskState>> {

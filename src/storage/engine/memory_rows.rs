@@ -92,7 +92,7 @@ impl RowStore for MemoryRows {
     fn purge(&self, _range: (Key, Key)) {}
 
     fn checkpoint(&self, _to: &Path) -> Result<(), StorageFailure> {
-        Err(StorageFailure("a disk in memory has no backup".into()))
+        Err(StorageFailure("an in-memory disk cannot be backed up".into()))
     }
 
     fn written_bytes(&self) -> u64 {

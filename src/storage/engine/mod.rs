@@ -352,7 +352,7 @@ impl Engine {
             let Some(progress) = self.0.upkeep.lock().await.purge().as_ref().map(|it| it.progress) else { break };
             polls = if seen.replace(progress) == Some(progress) { polls + 1 } else { 0 };
             if polls == PURGE_POLLS_MAX {
-                return Err(StorageFailure("files cannot be rewritten: the disk lacks room, or one is damaged".into()));
+                return Err(StorageFailure("cannot rewrite files: the disk is full or a file is damaged".into()));
             }
             self.failure().or_else(|| self.is_closed().then(|| StorageFailure("closed".into()))).map_or(Ok(()), Err)?;
             self.0.env.sleep(PURGE_POLL).await;
@@ -392,7 +392,7 @@ impl Engine {
     pub fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
         match self.0.has_threads {
             true => self.0.store.back_up(to),
-            false => Err(StorageFailure("a disk in memory has no backup".into())),
+            false => Err(StorageFailure("an in-memory disk cannot be backed up".into())),
         }
     }
 

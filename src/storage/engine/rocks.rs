@@ -291,7 +291,7 @@ impl RowView for RocksView<'_> {
 }
 
 pub(super) fn checkpoint(rows: &DB, to: &Path) -> Result<(), StorageFailure> {
-    Checkpoint::new(rows).and_then(|checkpoint| checkpoint.create_checkpoint(to)).map_err(failed("backup of the rows"))
+    Checkpoint::new(rows).and_then(|checkpoint| checkpoint.create_checkpoint(to)).map_err(failed("back up the index"))
 }
 
 /// Options for reading without an info log.
@@ -329,7 +329,7 @@ pub(super) fn open_read_only(folder: &Path, options: &Options) -> Result<DB, Sto
 /// Checks the files that `db` uses. A flush or a compaction writes its table under the final name, so an incomplete
 /// table that the manifest does not list is in progress or was interrupted. The next start deletes it.
 pub(super) fn examine_in_use(db: &DB) -> Result<Vec<Finding>, StorageFailure> {
-    let live = db.live_files().map_err(failed("list of tables"))?;
+    let live = db.live_files().map_err(failed("list tables"))?;
     let is_used = |file: &Path| {
         file.extension().is_none_or(|it| it != "sst") || live.iter().any(|it| file.ends_with(it.name.trim_matches('/')))
     };

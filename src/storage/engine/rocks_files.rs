@@ -78,9 +78,9 @@ impl Flaw {
     fn finding(&self, path: &Path) -> Finding {
         let at = Some(self.at as u64);
         if self.torn {
-            return Finding::note(path, at, "the last record ends early (a crash does this)");
+            return Finding::note(path, at, "the last record is incomplete, typical of a crash");
         }
-        Finding::damage(path, at, "a record is damaged: RocksDB would drop it and all behind it")
+        Finding::damage(path, at, "a record is damaged: RocksDB would drop it and all later records")
     }
 }
 
@@ -186,17 +186,17 @@ fn was_whole(rest: &[u8], length: usize) -> bool {
 fn footer(path: &Path) -> io::Result<Option<&'static str>> {
     let (file, mut footer) = (fs::File::open(path)?, [0; FOOTER_BYTES]);
     let Some(from) = file.metadata()?.len().checked_sub(FOOTER_BYTES as u64) else {
-        return Ok(Some("is too short for a table"));
+        return Ok(Some("is too short to be an SST file"));
     };
     file.read_exact_at(&mut footer, from)?;
     let (front, back) = footer.split_at(FOOTER_BYTES - 12);
     let version = u32::from_le_bytes([back[0], back[1], back[2], back[3]]);
     let magic = back[4..].iter().rev().fold(0u64, |magic, &byte| magic << 8 | u64::from(byte));
     if magic != TABLE_MAGIC {
-        return Ok(Some("does not end as a table does"));
+        return Ok(Some("does not end with an SST footer"));
     }
     if front[0] != TABLE_CHECKSUM {
-        return Ok(Some("its footer names another kind of checksum"));
+        return Ok(Some("its footer has an unexpected checksum type"));
     }
     if version > FOOTER_UNCHECKED_VERSION {
         return Ok(None);

@@ -84,7 +84,7 @@ impl RowChanges {
 
 /// Every change, in order. The error says what is wrong with the bytes.
 pub(super) fn read(bytes: &[u8]) -> Result<Vec<RowChange<'_>>, &'static str> {
-    let (prefix, mut rest) = bytes.split_at_checked(PREFIX_BYTES).ok_or("the row changes end early")?;
+    let (prefix, mut rest) = bytes.split_at_checked(PREFIX_BYTES).ok_or("the row changes are truncated")?;
     let count = u32::from_le_bytes([prefix[8], prefix[9], prefix[10], prefix[11]]);
     let mut changes = Vec::new();
     while let Some((&tag, after)) = rest.split_first() {
@@ -93,18 +93,18 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<RowChange<'_>>, &'static str> {
             BLOCKS => Family::Blocks,
             STATE => Family::State,
             BATCHES => Family::Batches,
-            _ => return Err("a row change names an unknown family"),
+            _ => return Err("a row change has an unknown column family"),
         };
         let key = string(&mut rest)?;
         changes.push(match tag {
             VALUE => RowChange::Put(family, key, string(&mut rest)?),
             DELETION => RowChange::Delete(family, key),
             RANGE_DELETION => RowChange::DeleteRange(family, key, string(&mut rest)?),
-            _ => return Err("a row change of an unknown kind"),
+            _ => return Err("a row change has an unknown type"),
         });
     }
     if changes.len() as u64 != u64::from(count) {
-        return Err("the row changes are not as many as they say");
+        return Err("the number of row changes does not match their header");
     }
     Ok(changes)
 }
@@ -112,19 +112,19 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<RowChange<'_>>, &'static str> {
 fn varint(rest: &mut &[u8]) -> Result<u64, &'static str> {
     let mut value = 0u64;
     for shift in (0..35).step_by(7) {
-        let (&byte, after) = rest.split_first().ok_or("a row change ends early")?;
+        let (&byte, after) = rest.split_first().ok_or("a row change is truncated")?;
         *rest = after;
         value |= u64::from(byte & 0x7f) << shift;
         if byte & 0x80 == 0 {
             return Ok(value);
         }
     }
-    Err("a length in the row changes is too long")
+    Err("a row change has an invalid length")
 }
 
 fn string<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], &'static str> {
     let length = varint(rest)?;
-    let (string, after) = rest.split_at_checked(length as usize).ok_or("a row change ends early")?;
+    let (string, after) = rest.split_at_checked(length as usize).ok_or("a row change is truncated")?;
     *rest = after;
     Ok(string)
 }

@@ -174,7 +174,7 @@ impl SharedRead {
         }
         let mut read = std::mem::take(&mut progress.read);
         if read.len() < self.pieces.len() {
-            return Err(io::Error::other("a thread that read from the disk has failed"));
+            return Err(io::Error::other("a disk reader thread failed"));
         }
         read.sort_unstable_by_key(|(at, _)| *at);
         read.into_iter().map(|(_, read)| read).collect()

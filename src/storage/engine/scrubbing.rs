@@ -137,7 +137,7 @@ fn value_files(pace: &ScrubPace) -> Result<Vec<FileNumber>, StorageFailure> {
             match row.place() {
                 Some(place) if is_missing(place.file) => report(&pace.store, place.file, "the file is missing"),
                 Some(place) if row.frame().is_none() && row.bytes() < ottla_records::HEADER_BYTES as u64 => {
-                    report(&pace.store, place.file, "batches were lost with a part of the index");
+                    report(&pace.store, place.file, "batches were lost because part of the index was lost");
                 }
                 _ => {}
             }

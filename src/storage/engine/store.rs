@@ -368,7 +368,7 @@ impl Store {
         // A commit is in the rows a moment before it counts as published.
         drop(unpublished.unwrap_or_else(|| self.pending.lock()));
         // Recovery replays the commits after the checkpoint's position, so the copy may end at any later commit.
-        self.values.back_up(&folders[0]).map_err(io_failed("backup of the value log"))?;
-        self.files.back_up_sealed(to).map_err(io_failed("backup of the sealed files"))
+        self.values.back_up(&folders[0]).map_err(io_failed("back up the value log"))?;
+        self.files.back_up_sealed(to).map_err(io_failed("back up the sealed files"))
     }
 }

@@ -477,23 +477,23 @@ fn replay(
     let name = file.path.file_name().unwrap_or_default().to_string_lossy();
     let damaged = |what: String| Err(io::Error::new(io::ErrorKind::InvalidData, format!("{name}{what}")));
     if begin > file.length {
-        return damaged(format!(" is shorter than what was flushed, {begin} bytes"));
+        return damaged(format!(" is shorter than its flushed size of {begin} bytes"));
     }
     let Some((_, salt)) = file.header else {
         // The last file may have been created and never written.
         let is_empty = last.is_some() && begin == 0 && file.is_zero_from(0)?;
-        return if is_empty { Ok(0) } else { damaged(": this is not the header of a value file".into()) };
+        return if is_empty { Ok(0) } else { damaged(": this is not the header expected for a value file".into()) };
     };
     let at = file.visit_whole_groups(salt, begin.max(FILE_HEADER_BYTES as u64)..u64::MAX, apply)?;
     if at == begin {
-        return damaged(format!(" is damaged at byte {at}: the rows were flushed with the group there"));
+        return damaged(format!(" is damaged at byte {at}: the index expects a commit there"));
     }
     if file.is_zero_from(at)? {
         return Ok(at);
     }
     let Some(last) = last else { return damaged(format!(" is damaged at byte {at}")) };
     if let Some(later) = file.synced_behind(at, salt)? {
-        return damaged(format!(" is damaged at byte {at}: the group at byte {later} is whole"));
+        return damaged(format!(" is damaged at byte {at}: a later commit at byte {later} is intact"));
     }
     if !file.is_reused() {
         tracing::warn!(file = %name, from = at, to = file.length, "truncating a torn write in the value log");

@@ -86,7 +86,7 @@ fn finish(lane: &Lane, store: &Store) {
     if lane.failure().is_none()
         && let Err(failure) = store.finish()
     {
-        tracing::warn!(%failure, "RocksDB flush failed at shutdown, the next start replays the value log");
+        tracing::warn!(%failure, "RocksDB flush failed at shutdown, the value log will be replayed at startup");
     }
 }
 

@@ -57,18 +57,19 @@ impl FollowerBatches {
             if header.leader_epoch > epoch {
                 break;
             }
-            let wrong = |what: &str| FollowerRefused::Unsound(format!("batch at {}: {what}", header.base_offset));
+            let wrong =
+                |what: &str| FollowerRefused::Unsound(format!("batch at offset {}: {what}", header.base_offset));
             if header.magic != MAGIC || header.base_offset < end || header.last_offset_delta < 0 {
-                return Err(wrong("impossible offsets or format"));
+                return Err(wrong("invalid offsets or format"));
             }
             if envelope::is_envelope(&batch) {
-                return Err(wrong("there is no compression type 7"));
+                return Err(wrong("unknown compression type 7"));
             }
             if header.leader_epoch < newest {
-                return Err(wrong("its epoch is older than the one before it"));
+                return Err(wrong("its leader epoch is lower than that of the previous batch"));
             }
             if !ottla_records::crc_matches(&batch) {
-                return Err(wrong("its CRC is wrong"));
+                return Err(wrong("CRC mismatch"));
             }
             let marker = EndMarker::read(&batch).map_err(|error| wrong(&error.to_string()))?;
             (end, newest) = (header.next_offset(), header.leader_epoch);
@@ -175,7 +176,11 @@ impl PartitionLog {
     fn check_fit(&mut self, first: &BatchHeader) -> Result<(), FollowerRefused> {
         let log_end = self.state.log_end;
         if self.epochs.latest().is_some_and(|latest| first.leader_epoch < latest) {
-            let why = format!("epoch {} after {:?}", first.leader_epoch, self.epochs.latest());
+            let why = format!(
+                "leader epoch {} is lower than the latest epoch {:?}",
+                first.leader_epoch,
+                self.epochs.latest()
+            );
             return Err(FollowerRefused::Unsound(why));
         }
         // An empty log may begin inside a batch: DeleteRecords moves the leader's start there.

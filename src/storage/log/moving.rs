@@ -87,7 +87,8 @@ impl Copied {
     ) -> Result<Copied, ReadFailure> {
         let parsed = |batch: Bytes| BatchHeader::parse(&batch).map(|header| (header, batch));
         let batches: Result<Vec<_>, _> = batches.into_iter().map(parsed).collect();
-        let batches = batches.map_err(|error| ReadFailure::Corrupt(format!("batch at {from} or later: {error}")))?;
+        let batches =
+            batches.map_err(|error| ReadFailure::Corrupt(format!("batch at offset {from} or later: {error}")))?;
         Ok(Copied { from, to, batches, aborted })
     }
 

@@ -156,7 +156,10 @@ impl ColdRead {
         match self.epochs.epoch_of(header.last_offset()) {
             Some(epoch) if epoch != header.leader_epoch => {
                 let (base, found) = (header.base_offset, header.leader_epoch);
-                Err(format!("log {}: the batch at {base} has leader epoch {found} instead of {epoch}", self.number))
+                Err(format!(
+                    "log {}: the batch at offset {base} has leader epoch {found}, expected {epoch}",
+                    self.number
+                ))
             }
             _ => Ok(header),
         }
@@ -172,7 +175,7 @@ pub fn lacks_key(failure: &ReadFailure) -> bool {
 /// The plain batch of a stored one that has this header.
 fn opened(home: &LogHome, id: TopicIdPartition, header: &BatchHeader, stored: Bytes) -> Result<Bytes, String> {
     envelope::open(home.engine.log_keys().ring(), id, stored)
-        .map_err(|error| format!("the batch at {} {UNOPENED} {error}", header.base_offset))
+        .map_err(|error| format!("the batch at offset {} {UNOPENED} {error}", header.base_offset))
 }
 
 /// Visits the aborted transactions of a log whose markers lie in `from..to`, in order, until `visit` returns false.
@@ -190,7 +193,7 @@ pub(crate) fn visit_aborted(
         aborted.is_some_and(&mut *visit)
     })?;
     match is_malformed {
-        true => Err(ReadFailure::Corrupt(format!("log {number}: malformed row of an aborted transaction"))),
+        true => Err(ReadFailure::Corrupt(format!("log {number}: malformed aborted transaction row"))),
         false => Ok(()),
     }
 }
@@ -208,12 +211,12 @@ fn sound_batch_by(
     crc_matches: impl FnOnce(&[u8]) -> bool,
 ) -> Result<BatchHeader, String> {
     let base = keys::base_of_batch(number, key).ok_or_else(|| format!("log {number}: malformed batch key"))?;
-    let header = BatchHeader::parse(value).map_err(|_| format!("log {number}: malformed batch at {base}"))?;
+    let header = BatchHeader::parse(value).map_err(|_| format!("log {number}: malformed batch at offset {base}"))?;
     if header.base_offset != base || header.size_bytes() != value.len() || header.magic != ottla_records::MAGIC {
-        return Err(format!("log {number}: batch at {base} is not the one its key names"));
+        return Err(format!("log {number}: the batch at offset {base} does not match its index entry"));
     }
     if !crc_matches(value) {
-        return Err(format!("log {number}: the CRC of the batch at {base} is wrong"));
+        return Err(format!("log {number}: CRC mismatch in the batch at offset {base}"));
     }
     Ok(header)
 }

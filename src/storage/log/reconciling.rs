@@ -51,7 +51,7 @@ pub(crate) fn reconcile(
         let kinds = [RowKind::Epochs, RowKind::Chunk, RowKind::Producer, RowKind::Cleaned];
         if !loss.restored_logs.contains(&log.number) && kinds.into_iter().any(is_lost) {
             // No partition uses it, or it would have been in memory.
-            tracing::error!(partition = ?log.id(), "an unused log is lost with a part of the index");
+            tracing::error!(partition = ?log.id(), "an unused log was lost because part of the index was lost");
             write.ops.extend(deletion(log.number).ops);
             continue;
         }

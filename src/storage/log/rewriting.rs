@@ -208,7 +208,7 @@ impl RewriteRead {
                     return Ok(false);
                 }
                 let anew = self.anew(&stored, (erasures, retired_below), &mut run.removed);
-                let anew = anew.map_err(|why| format!("the batch at {}: {why}", header.base_offset))?;
+                let anew = anew.map_err(|why| format!("batch at offset {}: {why}", header.base_offset))?;
                 run.bytes_before += stored.len() as u64;
                 run.is_changed |= anew.is_some();
                 run.batches.push((header.base_offset, anew.unwrap_or(stored)));

@@ -41,10 +41,10 @@ fn only_the_source_that_is_named_is_chosen() {
 fn a_wrong_setting_is_named_and_its_secret_is_not() {
     let keys = "credentials=keys access.key.id=id secret.access.key=hush!";
     for (words, said) in [
-        ("url=s3://b".to_owned(), "ottla.tier.credentials must name the source"),
-        ("url=s3://b credentials=keys secret.access.key=hush".into(), "needs ottla.tier.access.key.id and"),
-        ("url=s3://b credentials=environment AWS_SECRET_ACCESS_KEY=hush".into(), "needs AWS_ACCESS_KEY_ID and"),
-        ("url=s3://b credentials=container".into(), "the variable AWS_CONTAINER_CREDENTIALS_FULL_URI"),
+        ("url=s3://b".to_owned(), "ottla.tier.credentials must specify a credential source"),
+        ("url=s3://b credentials=keys secret.access.key=hush".into(), "requires ottla.tier.access.key.id and"),
+        ("url=s3://b credentials=environment AWS_SECRET_ACCESS_KEY=hush".into(), "requires AWS_ACCESS_KEY_ID and"),
+        ("url=s3://b credentials=container".into(), "the environment variable AWS_CONTAINER_CREDENTIALS_FULL_URI"),
         (format!("url=s3://b session.token=hush\u{e4} {keys}"), "without spaces or special characters"),
         (format!("url=s3://id:hush@b/p {keys}"), "ottla.tier.url must be"),
         (format!("url=az://b/p?sig=hush {keys}"), "ottla.tier.url must be"),
@@ -58,8 +58,8 @@ fn a_wrong_setting_is_named_and_its_secret_is_not() {
         (format!("url=s3://b endpoint=http://id:hush@localhost {keys}"), "ottla.tier.endpoint must be"),
         (format!("url=s3://b ca.file=/no/such/file {keys}"), "ottla.tier.ca.file"),
         (format!("url=az://b {keys}"), "ottla.tier.azure.account must"),
-        (format!("url=az://b azure.account=a {keys}"), "is not base64"),
-        (format!("url=gs://b {keys}"), "not the JSON of a service account"),
+        (format!("url=az://b azure.account=a {keys}"), "is not valid base64"),
+        (format!("url=gs://b {keys}"), "not a valid service account JSON key"),
     ] {
         let error = Bucket::open(&Env::real(), &config(&words)).unwrap_err();
         assert!(error.contains(said) && !error.contains("hush"), "{words}: {error}");

@@ -77,7 +77,7 @@ async fn refusals_are_told_apart_and_not_repeated() {
     assert_fails(bucket.delete("a").await, "create the bucket");
     assert_fails(bucket.list("a").await, "404");
     assert_eq!(bucket.create("a", "x".into()).await, Err(BucketError::Exists));
-    let said = "cannot read s3://b/p/a: the answer is 403 Forbidden: SignatureDoesNotMatch: No; check ottla.tier.";
+    let said = "cannot read s3://b/p/a: HTTP 403 Forbidden: SignatureDoesNotMatch: No; check ottla.tier.";
     assert_fails(bucket.get("a").await, said);
     assert_eq!((store.requests.lock().len(), store.connections.load(Ordering::Relaxed)), (answers.len(), 1));
 }
@@ -123,13 +123,13 @@ async fn answers_are_bounded_in_length_and_time() {
     let answers = [&[(206, "abcd")][..], &wrong, &[(200, &*large); 5]].concat();
     let (bucket, _) = ScriptedStore::start(S3, &[&answers[..], &[(NEVER, ""), (NEVER, ""), (200, "")]].concat()).await;
     assert_eq!(bucket.get_range("a", 0..4).await.unwrap(), "abcd");
-    assert_fails(bucket.get_range("a", 0..4).await, "3 bytes instead of 4");
-    assert_fails(bucket.get_range("a", 0..4).await, "5 bytes instead of 4");
+    assert_fails(bucket.get_range("a", 0..4).await, "3 bytes, expected 4");
+    assert_fails(bucket.get_range("a", 0..4).await, "5 bytes, expected 4");
     assert_fails(bucket.get_range("a", 0..4).await, "non-partial");
     assert_eq!(bucket.get("a").await.unwrap().len(), large.len());
     assert_fails(bucket.list("a").await, "length limit exceeded");
-    assert_fails(bucket.get("a").await, "no answer within 15 s");
-    assert_fails(bucket.put("a", vec![vec![0; 1 << 20].into()]).await, "no answer within 17 s");
+    assert_fails(bucket.get("a").await, "no response within 15 s");
+    assert_fails(bucket.put("a", vec![vec![0; 1 << 20].into()]).await, "no response within 17 s");
     bucket.put("a", vec![]).await.unwrap();
 }
 
@@ -139,7 +139,7 @@ async fn a_file_of_keys_is_read_for_every_request() {
     let file = folder.path().join("keys");
     let words = format!("url=s3://b credentials=file credentials.file={}", file.display());
     let (bucket, store) = ScriptedStore::start(&words, &[(200, ""); 2]).await;
-    assert_fails(bucket.get("a").await, "keys cannot be used");
+    assert_fails(bucket.get("a").await, &format!("cannot use the credentials in {}", file.display()));
     for token in ["first", "second"] {
         std::fs::write(&file, format!("AWS_ACCESS_KEY_ID=a\nAWS_SECRET_ACCESS_KEY=b\nAWS_SESSION_TOKEN={token}"))
             .unwrap();

@@ -23,7 +23,7 @@ pub async fn erasures_after(parts: &TierParts, newer: &ClusterImage, after: u32)
             Ok((_, blocks)) => blocks.concat(),
             Err(failure @ TierError::Unavailable(_)) => return Err(failure),
             Err(failure) => {
-                tracing::error!(%failure, "archived erasures cannot be adopted; repeat those since the backup");
+                tracing::error!(%failure, "cannot recover archived erasure jobs; repeat all erasures since the backup");
                 continue;
             }
         };

@@ -33,7 +33,7 @@ pub fn records(
     for topic in newer.topics.iter().filter(is_tiered).filter(|topic| extends && !own.topics.was_deleted(topic.id)) {
         match own.topics.by_name(&topic.name) {
             Some(other) if other.id != topic.id => {
-                tracing::warn!(topic = %topic.name, "the tier has a newer topic of this name, which is not adopted");
+                tracing::warn!(topic = %topic.name, "the tier has a newer topic with the same name, ignoring it");
             }
             known => {
                 adopted.insert(topic.id);
@@ -49,7 +49,8 @@ pub fn records(
             tracing::error!(
                 order = order.id,
                 topic = order.topic_name,
-                "the bucket lacks this archived erasure; repeat it, and the topic's others since the backup"
+                "this archived erasure job is missing from the bucket; repeat it and the topic's other erasures since \
+                 the backup"
             );
             continue;
         }

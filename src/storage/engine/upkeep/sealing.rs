@@ -189,7 +189,7 @@ impl SealingWindow {
                 rows.next(work, &|file| self.files.get(&file).is_some_and(|it| it.is_copied_whole()))?
             {
                 if let Some(place) = left.first().and_then(|left| left.row.place()) {
-                    return Err(StorageFailure(format!("a batch still lies in value file {}", place.file)));
+                    return Err(StorageFailure(format!("value file {} still contains a batch", place.file)));
                 }
             }
         }

@@ -455,6 +455,6 @@ fn nothing_is_learnt_from_a_damaged_batch() {
     let dirt = rig.log.dirt(&RULES, 10, 0);
     let mut pass = rig.log.pass(dirt, LATER, KeyOffsets::new(1 << 14, 0.9, [0, 0]));
     let refused = pass.learn(&pass.dirty_chunks()[0]).unwrap_err();
-    assert!(refused.contains("CRC of the batch at 0"), "{refused}");
+    assert!(refused.contains("CRC mismatch in the batch at offset 0"), "{refused}");
     rig.engine.close(true);
 }

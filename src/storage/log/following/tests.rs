@@ -386,9 +386,9 @@ fn what_a_leader_may_not_send_is_refused() {
     assert_eq!(refused(&[batch(0, 1, 2), batch(9, 3, 1)], 3), "2 taken", "compaction leaves gaps");
     assert_eq!(refused(&[batch(0, 1, 2), batch(2, 3, 1)], 2), "1 taken", "of an epoch that was not asked for");
     assert_eq!(refused(&[batch(0, 1, 2), short.clone()], 1), "1 taken");
-    assert!(refused(&[short], 1).contains("ends early"));
-    assert!(refused(&[batch(0, 1, 2), batch(1, 1, 1)], 1).contains("impossible offsets"));
-    assert!(refused(&[batch(0, 3, 2), batch(2, 2, 1)], 3).contains("older than the one before it"));
+    assert!(refused(&[short], 1).contains("is truncated"));
+    assert!(refused(&[batch(0, 1, 2), batch(1, 1, 1)], 1).contains("invalid offsets"));
+    assert!(refused(&[batch(0, 3, 2), batch(2, 2, 1)], 3).contains("lower than that of the previous batch"));
     assert!(refused(&[batch(0, 1, 2), damaged.into()], 1).contains("CRC"));
 }
 
