@@ -10,7 +10,7 @@ use ottla_metadata::MetadataRecord;
 use ottla_security::Secret;
 use ottla_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
 
-const FORM: &str = "expected SCRAM-SHA-256=[name=USER,password=PASSWORD], with iterations and salt if you like";
+const FORM: &str = "expected SCRAM-SHA-256=[name=USER,password=PASSWORD], optionally with iterations and salt";
 
 /// The record of one credential, as `SCRAM-SHA-512=[name=admin,password=secret,iterations=8192]`.
 pub fn scram_record(env: &Env, text: &str) -> Result<MetadataRecord, String> {
@@ -18,27 +18,27 @@ pub fn scram_record(env: &Env, text: &str) -> Result<MetadataRecord, String> {
     let (name, options) = text.split_once('=').ok_or_else(|| refused(FORM))?;
     let mechanisms = [ScramMechanism::Sha256, ScramMechanism::Sha512];
     let mechanism = mechanisms.into_iter().find(|mechanism| mechanism.name() == name.trim());
-    let mechanism = mechanism.ok_or_else(|| refused(&format!("the mechanism {name} is not supported; {FORM}")))?;
+    let mechanism = mechanism.ok_or_else(|| refused(&format!("mechanism {name} is not supported; {FORM}")))?;
     let options = options.trim().strip_prefix('[').and_then(|options| options.strip_suffix(']'));
     let options: Option<Vec<(&str, &str)>> =
         options.ok_or_else(|| refused(FORM))?.split(',').map(|option| option.trim().split_once('=')).collect();
     let options = options.ok_or_else(|| refused(FORM))?;
     let known = ["name", "password", "saltedpassword", "salt", "iterations"];
     if let Some((unknown, _)) = options.iter().find(|(key, _)| !known.contains(key)) {
-        return Err(refused(&format!("there is no option {unknown}; {FORM}")));
+        return Err(refused(&format!("unknown option {unknown}; {FORM}")));
     }
     let option = |key: &str| {
         let value = options.iter().find(|(known, _)| *known == key).map(|(_, value)| value.trim());
         value.map(|value| value.strip_prefix('"').and_then(|value| value.strip_suffix('"')).unwrap_or(value))
     };
-    let user = option("name").filter(|name| !name.is_empty()).ok_or_else(|| refused("it names no user"))?;
+    let user = option("name").filter(|name| !name.is_empty()).ok_or_else(|| refused("name is required"))?;
     let iterations = option("iterations").map_or(Ok(ITERATIONS_MIN), str::parse);
     let iterations = iterations.ok().filter(|iterations| (ITERATIONS_MIN..=ITERATIONS_MAX).contains(iterations));
     let iterations =
-        iterations.ok_or_else(|| refused(&format!("iterations are from {ITERATIONS_MIN} to {ITERATIONS_MAX}")))?;
+        iterations.ok_or_else(|| refused(&format!("iterations must be from {ITERATIONS_MIN} to {ITERATIONS_MAX}")))?;
     let bytes = |key: &str| option(key).map(|text| BASE64.decode(text)).transpose();
-    let salt = bytes("salt").map_err(|_| refused("salt is not base64"))?;
-    let salted = bytes("saltedpassword").map_err(|_| refused("saltedpassword is not base64"))?;
+    let salt = bytes("salt").map_err(|_| refused("salt is not valid Base64"))?;
+    let salted = bytes("saltedpassword").map_err(|_| refused("saltedpassword is not valid Base64"))?;
     let (salt, salted) = match (option("password"), salted, salt) {
         (Some(password), None, salt) if !password.is_empty() => {
             let salt = salt.unwrap_or_else(|| env.random_uuid().0.to_be_bytes().to_vec());
@@ -46,8 +46,8 @@ pub fn scram_record(env: &Env, text: &str) -> Result<MetadataRecord, String> {
             (salt, salted)
         }
         (None, Some(salted), Some(salt)) => (salt, Secret(salted)),
-        (None, Some(_), None) => return Err(refused("saltedpassword needs the salt that it was made with")),
-        _ => return Err(refused("it needs either password or saltedpassword")),
+        (None, Some(_), None) => return Err(refused("saltedpassword requires the salt that was used to compute it")),
+        _ => return Err(refused("specify either password or saltedpassword")),
     };
     let credential = ScramCredential::new(mechanism, &salted, salt, iterations);
     Ok(MetadataRecord::ScramCredential { user: user.to_owned(), mechanism, credential: Some(credential) })
@@ -73,11 +73,11 @@ mod tests {
         let refused = |text: &str| scram_record(&Env::real(), text).unwrap_err();
         assert!(refused("secret").contains("expected SCRAM-SHA-256=["));
         assert!(refused("PLAIN=[name=a,password=secret]").contains("PLAIN is not supported"));
-        assert!(refused("SCRAM-SHA-256=[password=secret]").contains("names no user"));
-        assert!(refused("SCRAM-SHA-256=[name=a]").contains("needs either password"));
+        assert!(refused("SCRAM-SHA-256=[password=secret]").contains("name is required"));
+        assert!(refused("SCRAM-SHA-256=[name=a]").contains("specify either password"));
         assert!(refused("SCRAM-SHA-256=[name=a,password=secret,iterations=10]").contains("from 4096 to 16384"));
-        assert!(refused("SCRAM-SHA-256=[name=a,saltedpassword=AAAA]").contains("needs the salt"));
-        assert!(refused("SCRAM-SHA-256=[name=a,other=secret]").contains("no option other"));
+        assert!(refused("SCRAM-SHA-256=[name=a,saltedpassword=AAAA]").contains("requires the salt"));
+        assert!(refused("SCRAM-SHA-256=[name=a,other=secret]").contains("unknown option other"));
         for text in
             ["SCRAM-SHA-256=[name=a,password=secret", "SCRAM-SHA-256=[name=a,secret]", "x=[name=a,password=secret]"]
         {

@@ -26,10 +26,10 @@ pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     }
     for path in &found {
         if path.join(UNFINISHED_IMPORT).exists() {
-            return Err(format!("{}: holds an import that did not finish. {AGAIN}", path.display()));
+            return Err(format!("{}: contains an unfinished import. {AGAIN}", path.display()));
         }
         if !path.join("records").is_dir() && !path.join("meta.properties").is_file() {
-            return Err(format!("{}: is no data directory (it has no meta.properties)", path.display()));
+            return Err(format!("{}: not a data directory (meta.properties is missing)", path.display()));
         }
     }
     Ok(found)
@@ -50,7 +50,7 @@ pub fn key_settings(config: &Config) -> KeySettings {
 
 /// The key ring of each of the data directories `paths` that is encrypted.
 pub(super) fn rings(paths: &[PathBuf], keys: &KeySettings) -> Result<Vec<Option<KeyRing>>, String> {
-    keys.find_rings(paths).map_err(|why| format!("{why}. Give the node's settings with --config or --override"))
+    keys.find_rings(paths).map_err(|why| format!("{why}. Specify the node's configuration with --config or --override"))
 }
 
 /// Locks a directory for read-only inspection.
@@ -95,8 +95,11 @@ impl Names {
             return None;
         }
         Some(match self.0.topics.was_deleted(id.topic) {
-            true => "its topic was deleted: the next start deletes the log",
-            false => "the metadata does not know its topic: a broker keeps the log, and serves it if the topic is back",
+            true => "its topic was deleted: the log will be deleted at the next startup",
+            false => {
+                "its topic is not in the cluster metadata: the broker keeps the log and serves it if the topic \
+                 reappears"
+            }
         })
     }
 

@@ -61,7 +61,7 @@ pub fn dump_with_keys(
     }
     let mut dump = Dump { request, print, ring: None, ended: false };
     if request.metadata {
-        let stored = stored.ok_or("no metadata store is in these directories")?;
+        let stored = stored.ok_or("these directories contain no metadata store")?;
         dump.metadata(&stored);
         return Ok(());
     }
@@ -142,7 +142,7 @@ impl Dump<'_> {
         let (from, to) = (wanted.start, wanted.end);
         frozen.scan(Family::Batches, range, &mut |row| {
             let (Some(base), Some(place)) = (keys::base_of_batch(log.number, row.key), row.batch()) else {
-                self.line(|| "a malformed row".into(), || json!({"kind": "malformed"}));
+                self.line(|| "malformed row".into(), || json!({"kind": "malformed"}));
                 return !self.ended;
             };
             if base >= to {
@@ -297,7 +297,7 @@ impl Dump<'_> {
             self.entry(entry);
         }
         for wrong in &stored.wrong {
-            self.line(|| format!("wrong: {wrong}"), || json!({"kind": "wrong", "what": wrong}));
+            self.line(|| format!("invalid: {wrong}"), || json!({"kind": "wrong", "what": wrong}));
         }
     }
 
@@ -314,12 +314,12 @@ impl Dump<'_> {
             ),
             StoredPayload::Round { stamp, wall_ms, records, applied } => {
                 let (epoch, next) = (stamp.controller_epoch, stamp.next_offset);
-                let fate = if *applied { "" } else { " (came too late: no effect)" };
+                let fate = if *applied { "" } else { " (stale: not applied)" };
                 self.line(
                     || {
                         let count = records.len();
                         format!(
-                            "entry {index} term {term}: {count} records from offset {next} of controller epoch {epoch} \
+                            "entry {index} term {term}: {count} records from offset {next} in controller epoch {epoch} \
                              at {wall_ms}{fate}"
                         )
                     },
@@ -370,7 +370,7 @@ fn coordinator_record(log: &NamedLog, record: &Record) -> Option<String> {
     };
     Some(match shown {
         Ok(Some(shown)) => shown,
-        Ok(None) => "a kind of record this program does not know".into(),
+        Ok(None) => "record type unknown to this version".into(),
         Err(why) => format!("malformed: {why}"),
     })
 }

@@ -207,14 +207,17 @@ fn initial_voters(controllers: &str, request: &FormatRequest) -> Result<BTreeMap
         let (id, address) =
             parsed.ok_or_else(|| format!("--initial-controllers {voter}: expected id@host:port:directory-id"))?;
         if voters.keys().any(|known: &VoterId| known.node == id.node || known.directory == id.directory) {
-            return Err(format!("--initial-controllers {voter}: its id or its directory id is there twice"));
+            return Err(format!("--initial-controllers {voter}: duplicate node ID or directory ID"));
         }
         voters.insert(id, Member { endpoints: vec![MemberEndpoint { listener: listener.to_owned(), address }] });
     }
     if !voters.keys().any(|voter| voter.node == request.node_id) {
         let named: Vec<String> = voters.keys().map(|voter| voter.node.to_string()).collect();
-        let named = if named.is_empty() { "nobody".into() } else { format!("node {}", named.join(", ")) };
-        return Err(format!("--initial-controllers names {named}, this is node {}", request.node_id));
+        let named = if named.is_empty() { "no nodes".into() } else { format!("node {}", named.join(", ")) };
+        return Err(format!(
+            "--initial-controllers lists {named}, but must include this node (node {})",
+            request.node_id
+        ));
     }
     Ok(voters)
 }
@@ -261,7 +264,7 @@ fn levels(request: &FormatRequest) -> Result<BTreeMap<String, i16>, String> {
         let (min, max) = request.supported.get(feature.name).copied().unwrap_or((0, 0));
         if let Some(level) = level.filter(|level| !(min..=max).contains(level)) {
             return Err(format!(
-                "{} could not be set to {level}: this broker supports levels {min} to {max} of it.",
+                "{} could not be set to {level}: this broker supports levels {min} to {max}.",
                 feature.name
             ));
         }

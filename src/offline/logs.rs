@@ -120,7 +120,7 @@ impl LogCheck<'_> {
             match (log, aborted) {
                 (Some(log), Some(aborted)) => drop(log.aborted.insert(aborted.last_offset, aborted)),
                 (None, Some(_)) => {}
-                (_, None) => broken.push(format!("the row {:?} of an aborted transaction is malformed", row.key)),
+                (_, None) => broken.push(format!("the aborted transaction row {:?} is malformed", row.key)),
             }
             true
         })?;
@@ -129,7 +129,7 @@ impl LogCheck<'_> {
             match (log, state::decode_cleaned(row.value)) {
                 (Some(log), Some(_)) => log.compacted = true,
                 (None, Some(_)) => {}
-                (_, None) => broken.push(format!("the cleaned row {:?} is malformed", row.key)),
+                (_, None) => broken.push(format!("the compaction progress row {:?} is malformed", row.key)),
             }
             true
         })?;
@@ -138,7 +138,7 @@ impl LogCheck<'_> {
         if let (Some(next), Some((last, _))) = (next, logs.last_key_value())
             && *last >= next
         {
-            broken.push(format!("log {last} exists, and the next number to be given is {next}"));
+            broken.push(format!("log {last} exists, but the next log number to be assigned is {next}"));
         }
         for what in broken {
             self.damage(what);
@@ -156,7 +156,7 @@ impl LogCheck<'_> {
         })?;
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Rewritten), &mut |row| {
             if RewriteProgress::decode(row.value).is_none() {
-                broken.push(format!("the rewritten row {:?} is malformed", row.key));
+                broken.push(format!("the rewrite progress row {:?} is malformed", row.key));
             }
             true
         })?;
@@ -179,7 +179,7 @@ impl LogCheck<'_> {
                 {
                     next = Some(u32::from_be_bytes(number));
                 }
-                _ => broken.push(format!("the format row is malformed or of another version: {:?}", row.value)),
+                _ => broken.push(format!("the format row is malformed or has an unsupported version: {:?}", row.value)),
             }
             true
         })?;
@@ -189,7 +189,7 @@ impl LogCheck<'_> {
     fn small_rows(&mut self, log: &DescribedLog) {
         let state = &log.state;
         if log.epochs.entries().last().is_some_and(|last| last.start > state.log_end) {
-            self.of_log(log, None, format!("an epoch begins behind the log's end {}", state.log_end));
+            self.of_log(log, None, format!("a leader epoch starts after the log end offset {}", state.log_end));
         }
         let all: Vec<&Chunk> = log.chunks.iter().chain([&state.open]).collect();
         for pair in all.windows(2) {
@@ -199,16 +199,23 @@ impl LogCheck<'_> {
                 pair[0].next_offset != pair[1].base_offset
             };
             if gap {
-                let what = format!("chunks {}.. and {}.. do not meet", pair[0].base_offset, pair[1].base_offset);
+                let what = format!("chunks {}.. and {}.. are not contiguous", pair[0].base_offset, pair[1].base_offset);
                 self.of_log(log, None, what);
             }
         }
         let bytes: u64 = all.iter().map(|chunk| chunk.bytes).sum();
         if bytes != state.bytes {
-            self.of_log(log, None, format!("its chunks have {bytes} bytes, its state says {}", state.bytes));
+            self.of_log(
+                log,
+                None,
+                format!("its chunks total {bytes} bytes, but its state row records {}", state.bytes),
+            );
         }
         if state.open.next_offset != state.log_end {
-            let what = format!("the open chunk ends at {}, the log at {}", state.open.next_offset, state.log_end);
+            let what = format!(
+                "the open chunk ends at offset {}, but the log ends at {}",
+                state.open.next_offset, state.log_end
+            );
             self.of_log(log, None, what);
         }
     }
@@ -230,7 +237,7 @@ impl LogCheck<'_> {
                 return true;
             };
             let Some(batch) = row.batch() else {
-                let finding = Finding::damage(rows, None, "the row of a batch is malformed");
+                let finding = Finding::damage(rows, None, "malformed batch row");
                 found.push(finding.of_partition(&log.name, Some((base, base))));
                 return true;
             };
@@ -273,7 +280,7 @@ impl LogCheck<'_> {
         // A log whose records are all deleted has no batch; after a damaged one nothing is known.
         if found.is_empty() && reached < state.log_end && !log.compacted {
             let missing = (reached.max(state.log_start), state.log_end - 1);
-            let finding = Finding::damage(rows, None, "no batch holds these offsets");
+            let finding = Finding::damage(rows, None, "no batch contains these offsets");
             found.push(finding.of_partition(&log.name, Some(missing)));
         }
         self.findings.extend(found.into_iter().chain(opener.note(rows, &log.name)));
@@ -293,7 +300,7 @@ impl LogCheck<'_> {
             })?;
         }
         for (number, batches) in left {
-            let what = format!("{batches} batches of log {number}, which does not exist any more");
+            let what = format!("{batches} leftover batches from log {number}, which no longer exists");
             self.findings.push(Finding::note(&self.rows, None, what));
         }
         Ok(())
@@ -305,7 +312,7 @@ fn miscounted(rows: &Path, log: &DescribedLog, chunks: &[&Chunk], found: &[u64])
     let is_wrong =
         |(chunk, bytes): &(&&Chunk, &u64)| chunk.base_offset >= log.state.log_start && chunk.bytes != **bytes;
     let (chunk, bytes) = chunks.iter().zip(found).find(is_wrong)?;
-    let what = format!("the batches of a chunk have {bytes} bytes, its row says {}", chunk.bytes);
+    let what = format!("a chunk's batches total {bytes} bytes, but its row records {}", chunk.bytes);
     Some(Finding::damage(rows, None, what).of_partition(&log.name, Some((chunk.base_offset, chunk.next_offset - 1))))
 }
 
@@ -322,7 +329,7 @@ impl BatchOpener<'_> {
     /// Reads a batch and checks that it is one, and the one its row names. Returns its header as it is stored.
     fn sound(&mut self, frozen: &Frozen, batch: Batch<'_>, base: Offset) -> Result<BatchHeader, String> {
         if !frozen.is_within_a_group(batch) {
-            return Err("its row points to a place that is in no whole group".into());
+            return Err("the batch row points outside any complete write group".into());
         }
         let stored = frozen.read(batch)?;
         if !envelope::is_envelope(&stored) {
@@ -335,13 +342,13 @@ impl BatchOpener<'_> {
             Some(Err(KeyError::Retired(_))) => {
                 self.retired = Some((self.retired.map_or(base, |(first, _)| first), header.last_offset()));
             }
-            Some(Err(error)) => return Err(format!("the batch cannot be read: {error}")),
+            Some(Err(error)) => return Err(format!("cannot read the batch: {error}")),
         }
         Ok(header)
     }
 
     fn note(&self, rows: &Path, partition: &str) -> Option<Finding> {
-        let what = "batches here are encrypted with keys that were retired, and can never be read";
+        let what = "these batches are encrypted with retired keys and are permanently unreadable";
         self.retired.map(|offsets| Finding::note(rows, None, what).of_partition(partition, Some(offsets)))
     }
 }
@@ -364,7 +371,7 @@ pub(super) fn open_batch(
 pub(super) fn check_batch(bytes: &Bytes, base: Offset) -> Result<BatchHeader, String> {
     let header = check_frame(bytes, base)?;
     match ottla_records::find_disorder(bytes).map_err(|error| error.to_string())? {
-        Some(offset_delta) => Err(format!("record {offset_delta} of the batch is out of order")),
+        Some(offset_delta) => Err(format!("record {offset_delta} in the batch is out of order")),
         None => Ok(header),
     }
 }
@@ -374,13 +381,13 @@ fn check_frame(bytes: &[u8], base: Offset) -> Result<BatchHeader, String> {
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
     if header.base_offset != base || header.size_bytes() != bytes.len() {
         let (offset, size) = (header.base_offset, header.size_bytes());
-        return Err(format!("a batch of {size} bytes at offset {offset} lies where its row names one at {base}"));
+        return Err(format!("expected a batch at offset {base}, but found one of {size} bytes at offset {offset}"));
     }
     if !ottla_records::crc_matches(bytes) {
-        return Err("the checksum of the batch is wrong".into());
+        return Err("batch checksum mismatch".into());
     }
     if header.magic != ottla_records::MAGIC {
-        return Err(format!("the batch has format {}", header.magic));
+        return Err(format!("the batch has unsupported magic value {}", header.magic));
     }
     Ok(header)
 }
@@ -390,23 +397,26 @@ fn out_of_place(log: &DescribedLog, header: &BatchHeader, next: Option<Offset>) 
     let state = &log.state;
     let mut wrong = Vec::new();
     if header.next_offset() > state.log_end {
-        wrong.push(format!("the batch lies behind the log's end {}", state.log_end));
+        wrong.push(format!("the batch extends past the log end offset {}", state.log_end));
     }
     let base = header.base_offset;
     match next {
-        Some(next) if base < next => wrong.push(format!("the batch before it reaches to {}", next - 1)),
+        Some(next) if base < next => {
+            wrong.push(format!("the batch overlaps the previous one, which ends at offset {}", next - 1))
+        }
         Some(next) if base > next && base > state.log_start && !log.compacted => {
-            wrong.push(format!("offsets {}..{} before it are missing", next.max(state.log_start), base - 1));
+            wrong.push(format!("offsets {}..{} before this batch are missing", next.max(state.log_start), base - 1));
         }
         None if base > state.log_start && !log.compacted => {
-            wrong.push(format!("offsets {}..{} before it are missing", state.log_start, base - 1));
+            wrong.push(format!("offsets {}..{} before this batch are missing", state.log_start, base - 1));
         }
         _ => {}
     }
     let live = header.next_offset() > state.log_start;
     let at = base.max(state.log_start);
     if let Some(epoch) = log.epochs.epoch_of(at).filter(|&epoch| live && epoch != header.leader_epoch) {
-        wrong.push(format!("its leader epoch is {}, the history says {epoch}", header.leader_epoch));
+        wrong
+            .push(format!("the batch has leader epoch {}, but the epoch history records {epoch}", header.leader_epoch));
     }
     wrong
 }
@@ -418,7 +428,12 @@ fn missing_row(log: &DescribedLog, aborted: &AbortedTransaction) -> Option<Strin
         |row: &AbortedTransaction| row.producer_id == aborted.producer_id && row.first_offset <= aborted.first_offset;
     let first = aborted.first_offset;
     let missing = !log.aborted.get(&aborted.last_offset).is_some_and(is_known);
-    missing.then(|| format!("it aborts a transaction that began at {first}, and readers are not told"))
+    missing.then(|| {
+        format!(
+            "the marker aborts a transaction that started at offset {first}, but it is not recorded as aborted for \
+             consumers"
+        )
+    })
 }
 
 /// Where the rows of `directory` are.

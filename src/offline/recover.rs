@@ -85,8 +85,8 @@ impl Rescue {
         };
         if stored.image.cluster_id.is_none() && request.kind != RescueKind::Rejoin {
             return Err(
-                "log.dirs: no directory holds a metadata log: this node has never been a voter, or its disk was \
-                        replaced. Recover a controller that has one"
+                "log.dirs: none of the directories contains a metadata log: this node has never been a voter, \
+                 or its disk was replaced. Recover a controller that has a metadata log"
                     .into(),
             );
         }
@@ -107,38 +107,44 @@ impl Rescue {
         let (node, image) = (self.request.node, &self.stored.image);
         let mut lines = vec![self.state()];
         if self.request.kind == RescueKind::Rejoin {
-            lines.push(format!("Node {node} sets its metadata aside, and takes that of the other controllers."));
-            lines.push("Kept: its partitions. Topics that the other controllers do not know stay on the disk.".into());
-            lines.push("May be lost: records that only this node has, where another broker leads.".into());
+            lines.push(format!(
+                "Node {node} will set its metadata aside and fetch the metadata from the other controllers."
+            ));
+            lines.push("Kept: its partitions. Topics unknown to the other controllers remain on disk.".into());
+            lines
+                .push("May be lost: records that exist only on this node, in partitions led by another broker.".into());
             return lines.join("\n");
         }
         let [in_sync, behind, missing] = [SurvivingCopy::InSync, SurvivingCopy::Behind, SurvivingCopy::Missing]
             .map(|copy| self.recovery.partitions(image, copy));
         let is_alone = self.recovery.is_alone;
         lines.push(match is_alone {
-            true => format!("Node {node} becomes a cluster of its own, and the only replica of all that it has."),
-            false => format!("Node {node} becomes the only voter."),
+            true => format!("Node {node} will become a single-node cluster and the only replica of its partitions."),
+            false => format!("Node {node} will become the only voter."),
         });
         lines.push("Kept:".into());
         let (acls, users) = (image.acls.iter().count(), image.scram_credentials.iter().count());
         lines.push(format!("  {} topics, their settings, {acls} ACLs, {users} SCRAM credentials", image.topics.len()));
         lines.push(format!("  {} partitions that are in sync on this node, with all their records", in_sync.len()));
         lines.push("May be lost:".into());
-        lines.push("  all changes and records after this node's metadata ends, even if other brokers have them".into());
+        lines.push(
+            "  all changes and records after the end of this node's metadata, even if other brokers have them".into(),
+        );
         if !behind.is_empty() {
             let fate = match is_alone {
-                true => "they are served as they are",
-                false => "they wait for a broker that was in sync, or for an unclean election",
+                true => "they will be served as they are",
+                false => "they will wait for an in-sync broker or an unclean leader election",
             };
             lines.push(format!(
-                "  the newest records of {} partitions that are not in sync here; {fate}:",
+                "  the newest records of {} partitions that are out of sync on this node; {fate}:",
                 behind.len()
             ));
             lines.push(format!("    {}", named(image, &behind)));
         }
         if !missing.is_empty() {
-            let fate = if is_alone { "they stay offline" } else { "they wait for the brokers that have them" };
-            lines.push(format!("  {} partitions of which this node has no replica; {fate}:", missing.len()));
+            let fate =
+                if is_alone { "they will stay offline" } else { "they will wait for the brokers that host them" };
+            lines.push(format!("  {} partitions with no replica on this node; {fate}:", missing.len()));
             lines.push(format!("    {}", named(image, &missing)));
         }
         lines.join("\n")
@@ -148,7 +154,7 @@ impl Rescue {
     fn state(&self) -> String {
         let (node, image) = (self.request.node, &self.stored.image);
         if image.cluster_id.is_none() {
-            return format!("Node {node} has no metadata log that can be read.");
+            return format!("Node {node} has no readable metadata log.");
         }
         let voters: Vec<i32> = self.stored.voters.iter().map(|(node, _)| *node).collect();
         let (cluster, end) = (&image.cluster_id, image.index.next_offset);
@@ -191,7 +197,7 @@ impl Rescue {
         ottla_metadata::write_only_voter(&*store, &image, self.voter()).map_err(failed)?;
         let in_sync = self.recovery.partitions(&self.stored.image, SurvivingCopy::InSync).into_iter().collect();
         for directory in self.directories.iter().filter(|directory| directory.path.join("records").is_dir()) {
-            progress(&format!("raising the high watermarks in {}", directory.path.display()));
+            progress(&format!("advancing the high watermarks in {}", directory.path.display()));
             commit_all(&self.env, directory, &in_sync).map_err(|why| format!("{why}. Run the command again"))?;
         }
         self.finish()
@@ -213,17 +219,17 @@ impl Rescue {
 
     fn next_steps(&self) -> String {
         let joins = match self.request.static_voters.is_empty() {
-            true => "A controller then votes after `kafka-metadata-quorum add-controller`, or by auto-join.",
-            false => "A controller of controller.quorum.voters becomes a voter by itself.",
+            true => "A controller becomes a voter after `kafka-metadata-quorum add-controller`, or through auto-join.",
+            false => "A controller listed in controller.quorum.voters becomes a voter automatically.",
         };
         match self.request.kind {
-            RescueKind::Alone => "Done. Start this node with these settings.".into(),
+            RescueKind::Alone => "Done. Start this node with the same configuration.".into(),
             RescueKind::Rejoin if self.request.is_controller => format!("Done. Start this node. {joins}"),
             RescueKind::Rejoin => "Done. Start this node.".into(),
             RescueKind::OnlyVoter => format!(
-                "Done. Start this node with these settings. Format and start the nodes with new disks; on controllers \
-                 that have their old disks, run `ottla recover --rejoin` first. {joins} Producers with acks=all and \
-                 consumer groups wait until min.insync.replicas brokers are back."
+                "Done. Start this node with the same configuration. Format and start the nodes that have new disks; on \
+                 controllers that still have their old disks, run `ottla recover --rejoin` first. {joins} Producers \
+                 with acks=all and consumer groups are blocked until min.insync.replicas brokers are back."
             ),
         }
     }
@@ -249,12 +255,13 @@ pub(super) fn only_voter(
 fn check_settings(request: &RecoverRequest) -> Result<(), String> {
     let has_others = request.has_bootstrap_servers || request.static_voters.iter().any(|id| *id != request.node.0);
     match request.kind {
-        RescueKind::Rejoin if !has_others => Err("--rejoin: neither controller.quorum.voters nor \
-                                                  controller.quorum.bootstrap.servers names a controller to join. Give \
-                                                  the node's settings with --config"
-            .into()),
+        RescueKind::Rejoin if !has_others => Err(
+            "--rejoin: neither controller.quorum.voters nor controller.quorum.bootstrap.servers lists a controller \
+             to join. Specify the node's configuration file with --config"
+                .into(),
+        ),
         RescueKind::OnlyVoter | RescueKind::Alone if !request.is_controller => {
-            Err("process.roles: this node is no controller, and has no metadata log to recover".into())
+            Err("process.roles: this node is not a controller, so it has no metadata log to recover".into())
         }
         _ => Ok(()),
     }
@@ -264,10 +271,13 @@ fn check_settings(request: &RecoverRequest) -> Result<(), String> {
 fn lock(path: &Path, node: BrokerId) -> Result<LockedDir, String> {
     let shown = path.display();
     let identity = Identity::read(path)?;
-    let identity = identity.ok_or_else(|| format!("log.dirs: {shown} is no data directory (no meta.properties)"))?;
+    let identity =
+        identity.ok_or_else(|| format!("log.dirs: {shown} is not a data directory (meta.properties is missing)"))?;
     if identity.node_id != node.0 {
         let theirs = identity.node_id;
-        return Err(format!("node.id={node}: {shown} belongs to node {theirs}. Give its settings with --config"));
+        return Err(format!(
+            "node.id={node}: {shown} belongs to node {theirs}. Specify that node's configuration file with --config"
+        ));
     }
     let mut locked = directory::lock(path)?;
     locked.check_owner()?;
@@ -281,7 +291,7 @@ fn metadata_home(paths: &[PathBuf]) -> Result<Option<usize>, String> {
         let survey = Survey::of(path).map_err(|error| format!("log.dirs: {}: {error}", path.display()))?;
         if let Some(other) = survey.has_metadata.then(|| home.replace(index)).flatten() {
             let (one, other) = (path.display(), paths[other].display());
-            return Err(format!("log.dirs: {other} and {one} both hold the metadata of a node"));
+            return Err(format!("log.dirs: {other} and {one} both contain node metadata"));
         }
     }
     Ok(home)
@@ -291,7 +301,7 @@ fn read(path: &Path, ring: Option<&KeyRing>) -> Result<StoredMetadata, String> {
     let mut findings = Vec::new();
     let stored = directory::metadata(path, ring, &mut findings)?.unwrap_or_default();
     match findings.iter().find(|finding| finding.severity == Severity::Damage) {
-        Some(damage) => Err(format!("the metadata is damaged; recover another controller, or a backup: {damage}")),
+        Some(damage) => Err(format!("the metadata is corrupt; recover from another controller or a backup: {damage}")),
         None => Ok(stored),
     }
 }

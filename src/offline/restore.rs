@@ -15,14 +15,17 @@ use ottla_storage::dirs::RESTORED;
 pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
     let shown = folder.display();
     let manifest = Manifest::read(folder)?;
-    let manifest = manifest.ok_or_else(|| format!("{shown}: is no backup (it has no {})", backups::MANIFEST))?;
+    let manifest = manifest.ok_or_else(|| format!("{shown}: not a backup ({} is missing)", backups::MANIFEST))?;
     if let Some(missing) = manifest.missing(folder) {
-        return Err(format!("{shown}: the backup is not whole: {missing}"));
+        return Err(format!("{shown}: the backup is incomplete: {missing}"));
     }
     if manifest.directories.len() != targets.len() {
         let wanted: Vec<String> = manifest.directories.iter().map(|path| path.display().to_string()).collect();
         let (held, given) = (wanted.len(), targets.len());
-        return Err(format!("the backup holds {held} data directories ({}), {given} are given", wanted.join(", ")));
+        return Err(format!(
+            "the backup contains {held} data directories ({}), but the command specifies {given}",
+            wanted.join(", ")
+        ));
     }
     for target in targets {
         backups::prepare(target).map_err(|e| format!("{}: {e}", target.display()))?;

@@ -96,7 +96,7 @@ impl TopicBackup {
         keys: &KeySettings,
     ) -> Result<TopicBackup, String> {
         if internal_topics::is_internal(name) {
-            return Err(format!("--topic {name}: an internal topic cannot be restored by itself"));
+            return Err(format!("--topic {name}: an internal topic cannot be restored individually"));
         }
         let directories = open_directories(backups, keys)?;
         let (image, topic) = newest_with(&directories, name)?;
@@ -115,7 +115,9 @@ impl TopicBackup {
                 |it: &CopiedDir| it.node_image(&directories).is_some_and(|own| own.topics.was_deleted(topic.id));
             let earlier: Vec<_> = directories.iter().filter(|directory| !is_later(directory)).cloned().collect();
             let journals = best_copies(&earlier, journals, &mut notes);
-            for journal in journals.map_err(|why| format!("{why}, or go without the offsets of groups: --no-groups"))? {
+            for journal in
+                journals.map_err(|why| format!("{why}, or use --no-groups to skip consumer group offsets"))?
+            {
                 journal.read_offsets(topic, &mut groups)?;
             }
             groups.retain(|_, offsets| !offsets.is_empty());
@@ -123,7 +125,9 @@ impl TopicBackup {
         for log in &logs {
             if let Some(tiered) = image.tier.tiered(log.id).filter(|tiered| tiered.start < log.offsets.start) {
                 let (partition, from, to) = (log.id.partition, tiered.start, log.offsets.start);
-                notes.push(format!("{name}-{partition}: offsets {from}..{to} were only in the tier, and are left out"));
+                notes.push(format!(
+                    "{name}-{partition}: skipped offsets {from}..{to}, which were only in tiered storage"
+                ));
             }
         }
         let replicas = topic.partitions.iter().map(|it| it.replicas.len().saturating_sub(it.adding.len()));
@@ -152,16 +156,19 @@ pub fn leave_out_order(backup: &mut TopicBackup, cluster_id: &str, order: &Order
         return Ok(());
     }
     if order.keys == 0 {
-        return Err(format!("order {id} has erased records of {topic}, but {ORDER_ARCHIVE_TOPIC} has lost its keys"));
+        return Err(format!(
+            "job {id} erased records from {topic}, but its keys are missing from {ORDER_ARCHIVE_TOPIC}"
+        ));
     }
     let mut order = order.clone();
     if !is_same {
         let unbounded = |partition| OrderedEnd { partition, end: Offset::MAX, epoch: LeaderEpoch::MAX };
         (order.topic_id, order.ends) = (backup.id.to_string(), (0..backup.logs.len() as i32).map(unbounded).collect());
     }
-    let hidden = |_| format!("order {id} has erased records of {topic}; to leave them out takes Delete on {topic}");
+    let hidden =
+        |_| format!("job {id} erased records from {topic}; excluding them from the restore requires Delete on {topic}");
     backup.erase(&ErasureClaim::new(cluster_id, &order).map_err(hidden)?);
-    backup.notes.push(format!("the records that order {id} has erased are left out"));
+    backup.notes.push(format!("skipped the records erased by job {id}"));
     Ok(())
 }
 
@@ -170,7 +177,7 @@ fn open_directories(backups: &[PathBuf], keys: &KeySettings) -> Result<Vec<Arc<C
     for backup in backups.iter().filter(|backup| seen.insert(backup.canonicalize().unwrap_or(backup.to_path_buf()))) {
         let manifest = Manifest::read(backup)?;
         if let Some(missing) = manifest.as_ref().and_then(|manifest| manifest.missing(backup)) {
-            return Err(format!("{}: the backup is not whole: {missing}", backup.display()));
+            return Err(format!("{}: the backup is incomplete: {missing}", backup.display()));
         }
         paths.extend(directory::directories(std::slice::from_ref(backup))?);
         manifests.resize(paths.len(), manifest);
@@ -179,7 +186,7 @@ fn open_directories(backups: &[PathBuf], keys: &KeySettings) -> Result<Vec<Arc<C
     for ((path, manifest), ring) in paths.iter().zip(manifests).zip(directory::rings(&paths, keys)?) {
         let opened = CopiedDir::open(path, manifest, ring).map_err(|why| format!("{}: {why}", path.display()))?;
         if let Some(other) = directories.iter().find(|it| it.identity.cluster_id != opened.identity.cluster_id) {
-            return Err(format!("{} and {} are of different clusters", other.path.display(), path.display()));
+            return Err(format!("{} and {} belong to different clusters", other.path.display(), path.display()));
         }
         directories.push(Arc::new(opened));
     }
@@ -191,14 +198,14 @@ fn newest_with<'a>(directories: &'a [Arc<CopiedDir>], name: &str) -> Result<(&'a
     let images = || directories.iter().filter_map(|directory| directory.image.as_ref());
     let found = || images().filter_map(|image| Some((image, &**image.topics.by_name(name)?)));
     match found().max_by_key(|(image, _)| image.index.next_offset) {
-        Some((_, topic)) if found().any(|(_, other)| other.id != topic.id) => {
-            Err(format!("the backups hold different topics called {name}: name only those from before it was deleted"))
-        }
+        Some((_, topic)) if found().any(|(_, other)| other.id != topic.id) => Err(format!(
+            "the backups contain different topics named {name}: specify only backups taken before it was deleted"
+        )),
         Some(newest) => Ok(newest),
         None if images().next().is_none() => {
-            Err("no backup holds the metadata of the cluster: add the backup of a controller".into())
+            Err("none of the backups contains the cluster metadata: add a controller's backup".into())
         }
-        None => Err(format!("--topic {name}: the backups have no such topic")),
+        None => Err(format!("--topic {name}: the topic is not in the backups")),
     }
 }
 
@@ -231,20 +238,23 @@ fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<St
             continue;
         };
         if !is_in_sync(&copy) {
-            notes
-                .push(format!("{name}: no backup is of a replica that was in sync; its newest records may be missing"));
+            notes.push(format!(
+                "{name}: none of the backups is from an in-sync replica; the newest records may be missing"
+            ));
         }
         if copy.offsets.end < copy.log_end {
-            notes.push(format!("{name}: offsets from {} on were not committed, and are left out", copy.offsets.end));
+            notes.push(format!("{name}: skipped uncommitted records from offset {} onward", copy.offsets.end));
         }
         if !copy.open.is_empty() {
-            notes.push(format!("{name}: the records of {} open transactions are left out", copy.open.len()));
+            notes.push(format!("{name}: skipped the records of {} open transactions", copy.open.len()));
         }
         best.push(copy);
     }
     if !missing.is_empty() {
         let name = &topic.name;
-        return Err(format!("the backups lack partitions {missing:?} of {name}: add backups of the nodes {holders:?}"));
+        return Err(format!(
+            "the backups are missing partitions {missing:?} of {name}: add backups of nodes {holders:?}"
+        ));
     }
     Ok(best)
 }
@@ -252,12 +262,12 @@ fn best_copies(directories: &[Arc<CopiedDir>], topic: &Topic, notes: &mut Vec<St
 impl CopiedDir {
     fn open(path: &Path, manifest: Option<Manifest>, ring: Option<KeyRing>) -> Result<CopiedDir, String> {
         let _lock = directory::lock(path)?;
-        let identity = Identity::read(path)?.ok_or("has no meta.properties")?;
+        let identity = Identity::read(path)?.ok_or("meta.properties is missing")?;
         let mut findings = Vec::new();
         let image = directory::metadata(path, ring.as_ref(), &mut findings)?.map(|stored| stored.image);
         let frozen = Frozen::open(&path.join("records"), false, &mut findings).map_err(|failure| failure.0)?;
         if let Some(damage) = findings.iter().find(|finding| finding.severity == Severity::Damage) {
-            return Err(format!("is damaged (see ottla verify): {damage}"));
+            return Err(format!("corrupt data (run ottla verify): {damage}"));
         }
         let image = image.filter(|image| !image.cluster_id.is_none());
         Ok(CopiedDir { path: path.to_owned(), identity, manifest, frozen, image, ring, _lock })
@@ -278,11 +288,11 @@ impl CopiedDir {
             goes_on.unwrap_or(false)
         });
         scanned.map_err(|failure| self.damaged(&failure.0))?;
-        if is_sound { Ok(()) } else { Err(self.damaged("a row is malformed")) }
+        if is_sound { Ok(()) } else { Err(self.damaged("malformed row")) }
     }
 
     fn damaged(&self, what: &str) -> String {
-        format!("{}: is damaged (see ottla verify): {what}", self.path.display())
+        format!("{}: corrupt data (run ottla verify): {what}", self.path.display())
     }
 
     /// The logs of a topic, without those that a move between directories has only begun.
@@ -361,11 +371,11 @@ impl LogCopy {
     fn batch(&self, row: &Row<'_>) -> Result<(BatchHeader, Bytes), String> {
         let CopiedDir { path, frozen, ring, .. } = &*self.directory;
         let found = keys::base_of_batch(self.number, row.key).zip(row.batch());
-        let (base, place) = found.ok_or_else(|| self.directory.damaged("the row of a batch is malformed"))?;
-        let damaged = |why| self.directory.damaged(&format!("the batch at offset {base}: {why}"));
+        let (base, place) = found.ok_or_else(|| self.directory.damaged("malformed batch row"))?;
+        let damaged = |why| self.directory.damaged(&format!("batch at offset {base}: {why}"));
         let stored = frozen.read(place).map_err(damaged)?;
         if let Some(Err(why)) = ring.as_ref().zip(envelope::key_id(&stored)).map(|(ring, id)| ring.key(id)) {
-            return Err(format!("{}: the batch at offset {base} cannot be read: {why}", path.display()));
+            return Err(format!("{}: cannot read the batch at offset {base}: {why}", path.display()));
         }
         let (header, batch) = open_batch(ring.as_ref(), self.id, stored, base).map_err(damaged)?;
         match self.erasures.filter(&batch, &mut BTreeMap::new()).map_err(|why| damaged(why.to_string()))? {
@@ -428,7 +438,7 @@ impl LogCopy {
             for (_, batch) in self.read(&mut from)? {
                 let malformed = ottla_records::visit_records(&batch, &choice, &mut replay);
                 if let Some(why) = malformed.unwrap_or_else(|error| Some(error.to_string())) {
-                    return Err(self.directory.damaged(&format!("a record of a group: {why}")));
+                    return Err(self.directory.damaged(&format!("consumer group record: {why}")));
                 }
             }
         }

@@ -85,7 +85,7 @@ pub fn verify_with_keys(
         let file = path.join("meta.properties");
         let wrong = match Identity::read(path) {
             Err(why) => vec![why],
-            Ok(None) => vec!["is not there".to_owned()],
+            Ok(None) => vec!["the file is missing".to_owned()],
             Ok(Some(identity)) => {
                 let has_logs = report.counts.logs > logs_before;
                 let mut wrong = Vec::from_iter(check_text(&file, &identity));
@@ -103,7 +103,7 @@ pub fn verify_with_keys(
 
 /// Checks the files of an encrypted directory's metadata, and says what cannot be checked.
 fn check_without_keys(path: &Path, findings: &mut Vec<Finding>) -> Result<(), String> {
-    let what = "is encrypted: without keys, its checksums are checked, but not its records and its metadata";
+    let what = "the directory is encrypted: without keys, checksums are verified, but records and metadata are not";
     findings.push(Finding::note(path, None, what));
     let folder = path.join("metadata");
     let check = |store: FrozenStore| store.check_files(findings).and_then(|()| store.rows().map(drop));
@@ -116,7 +116,7 @@ fn check_records(path: &Path, (names, ring): (&Names, Option<&KeyRing>), report:
     let frozen = match Frozen::open_counting(&records, true, findings, read_bytes) {
         Ok(frozen) => frozen,
         Err(failure) => {
-            findings.push(Finding::damage(&records, None, format!("cannot be opened: {}", failure.0)));
+            findings.push(Finding::damage(&records, None, format!("cannot open: {}", failure.0)));
             return;
         }
     };
@@ -133,7 +133,8 @@ fn check_records(path: &Path, (names, ring): (&Names, Option<&KeyRing>), report:
 fn check_text(file: &Path, identity: &Identity) -> Option<String> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     // Kafka's own tool begins with an empty comment and the date.
-    (text != identity.text() && !text.starts_with("#\n#")).then(|| "is not as ottla writes it".to_owned())
+    (text != identity.text() && !text.starts_with("#\n#"))
+        .then(|| "the contents differ from what Ottla writes".to_owned())
 }
 
 /// What the metadata says against the identity of a directory; `is_home`: it holds the metadata. The metadata need not
@@ -142,7 +143,7 @@ fn check_identity(identity: &Identity, stored: &StoredMetadata, is_home: bool, h
     let Identity { cluster_id, node_id, directory_id } = identity;
     let mut wrong = Vec::new();
     let mut differs = |what: &str, ours: &dyn Display, theirs: String| {
-        wrong.push(format!("{what} is {ours}, the metadata says {theirs}"));
+        wrong.push(format!("{what} is {ours}, but the cluster metadata has {theirs}"));
     };
     let cluster = &stored.image.cluster_id;
     if !cluster.is_none() && *cluster_id != cluster.to_string() {

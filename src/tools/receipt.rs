@@ -11,20 +11,24 @@ use ottla_admin::orders::{OrderAction, OrderFacts, OrderWork};
 use ottla_base::phrases::{counted, grouped, printable};
 use ottla_base::timestamps::timestamp_text;
 
-const COPIES: &str = "what consumers have read, and other topics or clusters: dead letters, changelogs, mirrors";
-const MEMORY: &str = "the memory of a running broker, its swap and its core dumps";
-const OTHER_KEYS: &str = "the same data under other keys, and records with these keys that came after the order";
-const READABLE_BACKUPS: &str = "older backups, snapshots of disks, older versions of objects, and blocks that a disk \
-                                has freed: the records can still be read there";
-const OLD_RINGS: &str = "older copies of a key ring or of the tier's keys: they open older backups until you rotate \
-                         the root key and destroy the old one";
-const PLAIN_BACKUPS: &str = "backups, snapshots and freed blocks from before the topic was encrypted";
-const OLD_ROOT: &str = "the old root key at its source: remove it only when this receipt also lists every node that is \
-                        only a controller, and no backup that you need depends on it";
-const OTHER_ROOTS: &str = "the root keys above differ, so keep the old one: put the new key first in the source of \
-                           every node, restart those that read it from a variable, and rotate again";
-const OLD_TIER: &str = "the bucket that this cluster once used, since ottla.tier.url is not set: delete its prefix";
-const CHECK_KEYS: &str = "Keys must match byte for byte: check the topic, their spelling and their encoding";
+const COPIES: &str = "data that consumers have already read, and copies in other topics or clusters (dead-letter \
+                      topics, changelogs, mirrors)";
+const MEMORY: &str = "the memory, swap and core dumps of running brokers";
+const OTHER_KEYS: &str = "the same data under other keys, and records with these keys produced after the job started";
+const READABLE_BACKUPS: &str =
+    "older backups, disk snapshots, older object versions and freed disk blocks: the records are still readable there";
+const OLD_RINGS: &str = "older copies of a key ring or of the tiered storage keys: they can decrypt older backups \
+                         until you rotate the root key and destroy the old one";
+const PLAIN_BACKUPS: &str = "backups, snapshots and freed disk blocks from before the topic was encrypted";
+const OLD_ROOT: &str = "the old root key in its key source: remove it only when this receipt also lists every \
+                        controller-only node, and no backup that you need depends on it";
+const OTHER_ROOTS: &str = "the root keys listed above differ, so keep the old one: put the new key first in every \
+                           node's key source, restart the nodes that read it from an environment variable, and rotate \
+                           again";
+const OLD_TIER: &str = "the bucket that this cluster previously used, because ottla.tier.url is not set: delete the \
+                        cluster's prefix in it";
+const CHECK_KEYS: &str =
+    "Keys must match byte for byte: check the topic name and the spelling and encoding of the keys";
 
 /// A receipt, as its file has it.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -47,23 +51,27 @@ impl Receipt {
         let of_nodes = order.nodes.iter().map(|(node, work)| done(&order, &format!("node {node}"), work, "log"));
         let reached = of_nodes
             .chain(
-                order.tier.iter().filter(|work| !work.is_given_up).map(|work| done(&order, "the tier", work, "pack")),
+                order
+                    .tier
+                    .iter()
+                    .filter(|work| !work.is_given_up)
+                    .map(|work| done(&order, "tiered storage", work, "pack")),
             )
             .collect();
         let awaited = order.awaited.iter().map(|(node, is_away)| match is_away {
-            true => format!("node {node} is away: it carries out the order when it returns"),
+            true => format!("node {node} is unavailable: it will run the job when it returns"),
             false => format!("node {node} has not finished"),
         });
-        let departed = |node| format!("node {node} left the cluster without carrying out the order: wipe its disks");
+        let departed = |node| format!("node {node} left the cluster without running the job: wipe its disks");
         let mut not_reached: Vec<String> = awaited.chain(order.departed.iter().map(departed)).collect();
-        not_reached.extend(order.awaits_tier.then(|| "the tier has not finished".to_owned()));
+        not_reached.extend(order.awaits_tier.then(|| "tiered storage has not finished".to_owned()));
         if order.action == OrderAction::RotateRoot && root_keys(&order).len() > 1 {
             not_reached.push(OTHER_ROOTS.to_owned());
         }
         let is_given_up = order.action != OrderAction::Rotate && order.tier.as_ref().is_some_and(|it| it.is_given_up);
         not_reached.extend(is_given_up.then(|| OLD_TIER.to_owned()));
         if not_reached.is_empty() && order.completed_ms.is_none() {
-            not_reached.push("the controller has not completed the order".to_owned());
+            not_reached.push("the controller has not marked the job as complete".to_owned());
         }
         let out_of_reach: &[&str] = match order.action {
             OrderAction::Erase => &[READABLE_BACKUPS, COPIES, OTHER_KEYS, MEMORY],
@@ -91,7 +99,7 @@ pub fn order_text(order: &OrderFacts) -> String {
     match order.action {
         OrderAction::Erase => format!("erase {keys} from topic {topic}"),
         OrderAction::EraseAndRetire => format!("erase {keys} from topic {topic}, and retire its encryption keys"),
-        OrderAction::Rotate => format!("give topic {topic} a new encryption key"),
+        OrderAction::Rotate => format!("rotate the encryption key of topic {topic}"),
         OrderAction::Retire => format!("retire the encryption keys of topic {topic}"),
         OrderAction::RotateRoot => "rotate the root key".to_owned(),
         OrderAction::RetireDeleted => "retire the encryption keys of deleted topics".to_owned(),
@@ -101,17 +109,17 @@ pub fn order_text(order: &OrderFacts) -> String {
 impl fmt::Display for Receipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Receipt { cluster_id, order, .. } = self;
-        writeln!(f, "Order {} of cluster {}: {}.", order.id, printable(cluster_id), order_text(order))?;
-        write!(f, "Given at {}; ", timestamp_text(order.given_ms))?;
+        writeln!(f, "Job {} in cluster {}: {}.", order.id, printable(cluster_id), order_text(order))?;
+        write!(f, "Started at {}; ", timestamp_text(order.given_ms))?;
         match order.completed_ms.filter(|_| self.is_complete) {
-            Some(at_ms) => write!(f, "complete at {}.", timestamp_text(at_ms))?,
+            Some(at_ms) => write!(f, "completed at {}.", timestamp_text(at_ms))?,
             None => write!(f, "NOT COMPLETE.")?,
         }
         self.warnings.iter().try_for_each(|line| write!(f, "\n\nWARNING: {}.\n", printable(line)))?;
         let parts = [
-            ("Reached", &self.reached),
-            ("Not reached", &self.not_reached),
-            ("No broker can reach", &self.out_of_reach),
+            ("Completed", &self.reached),
+            ("Not completed", &self.not_reached),
+            ("Outside the brokers' control", &self.out_of_reach),
         ];
         for (heading, lines) in parts.into_iter().filter(|(_, lines)| !lines.is_empty()) {
             write!(f, "\n{heading}:")?;
@@ -138,12 +146,12 @@ fn done(order: &OrderFacts, who: &str, work: &OrderWork, place: &str) -> String 
     let (records, places) = (counted(work.records_removed, "record"), counted(work.places, place));
     let destroyed = format!("{} destroyed", counted(work.keys_destroyed.len(), "encryption key"));
     let what = match order.action {
-        OrderAction::Erase => format!("{records} removed, {places}"),
-        OrderAction::EraseAndRetire => format!("{records} removed, {places}, {destroyed}"),
-        OrderAction::Retire => format!("{places}, {destroyed}"),
+        OrderAction::Erase => format!("{records} removed, {places} processed"),
+        OrderAction::EraseAndRetire => format!("{records} removed, {places} processed, {destroyed}"),
+        OrderAction::Retire => format!("{places} processed, {destroyed}"),
         OrderAction::RetireDeleted => destroyed,
-        OrderAction::Rotate => "new data gets the new key".to_owned(),
-        OrderAction::RotateRoot => format!("its keys are wrapped by root key {}", work.root),
+        OrderAction::Rotate => "new data is encrypted with the new key".to_owned(),
+        OrderAction::RotateRoot => format!("keys are wrapped by root key {}", work.root),
     };
     format!("{who}, at {}: {what}", timestamp_text(work.at_ms))
 }

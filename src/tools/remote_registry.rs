@@ -161,7 +161,7 @@ impl RemoteRegistry {
         let code = json["error_code"].as_u64().unwrap_or(status.into());
         let message = match json["message"].as_str() {
             Some(message) => format!("{message} (error {code})"),
-            None => format!("{}: the answer has status {status}, and is not that of a schema registry", self.url),
+            None => format!("{}: the response (HTTP status {status}) is not from a schema registry", self.url),
         };
         Err(RemoteFailure { status, code, message })
     }

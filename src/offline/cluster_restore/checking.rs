@@ -38,7 +38,7 @@ pub(super) async fn check_packs(env: &Env, packs: &Packs, image: &ClusterImage) 
     }
     let indexes = indexes_of(&image.tier);
     for (_, summary) in indexes.summaries() {
-        let unreadable = |error| format!("{error}. After the restore, `ottla tier rebuild` replaces this index");
+        let unreadable = |error| format!("{error}. After the restore, run `ottla tier rebuild` to replace this index");
         for (id, IndexedLog { runs, .. }) in reader.contents(summary.place).await.map_err(unreadable)?.logs {
             let live = indexes.span(id).zip(image.tier.tiered(id)).map_or(0..0, |(span, log)| log.start..span.to);
             runs.iter()
@@ -48,16 +48,16 @@ pub(super) async fn check_packs(env: &Env, packs: &Packs, image: &ClusterImage) 
     }
     if !needed.missing.is_empty() {
         return Err(format!(
-            "the bucket lacks {} with records of {}. Put the objects back, unless an erasure has deleted them, or let \
-             such a topic come back empty with --skip-topic. A tiered one can stay: its consumers then stop at the gap \
-             until you delete those records",
+            "the bucket is missing {} with records of {}. Restore the objects, unless an erasure deleted them, or use \
+             --skip-topic to restore the topic empty. A tiered topic can also be left as it is: its consumers then \
+             stop at the gap until you delete those records",
             counted(needed.missing.len(), "pack"),
             Vec::from_iter(needed.topics).join(", ")
         ));
     }
     for (id, run) in needed.samples.values() {
         let topic = image.topics.by_id(id.topic).map_or("a deleted topic", |topic| &topic.name);
-        let unreadable = |error: TierError| format!("the records of {topic} cannot be read: {error}");
+        let unreadable = |error: TierError| format!("cannot read the records of {topic}: {error}");
         packs.head(*id, run).await.map_err(unreadable)?;
     }
     Ok(())

@@ -28,9 +28,9 @@ const RETRY_PAUSES_S: [u64; 4] = [1, 2, 5, 15];
 /// Records in one batch of corrections.
 const CORRECTIONS_MAX: usize = 1000;
 
-const IF_REPLACED: &str = "If the restored cluster runs already, it has replaced this copy: empty the directories and \
-                           run `ottla storage format`, so that this node copies from the other brokers. If not, \
-                           --skip-topic lets the topic come back empty";
+const IF_REPLACED: &str = "If the restored cluster is already running, it has replaced this copy: empty the data \
+                           directories and run `ottla storage format`, so that this node replicates from the other \
+                           brokers. Otherwise, use --skip-topic to restore the topic empty";
 
 /// The load of one replica.
 pub(super) struct LogLoad<'a> {
@@ -131,7 +131,7 @@ impl LogLoad<'_> {
             .and_then(|batches| log.append_follower(batches, (Offset::MAX, self.now_ms, self.segment_ms), |_| {}));
         let end = appended.map_err(|refused| match refused {
             FollowerRefused::Unsound(why) => why,
-            FollowerRefused::Overlap { base, .. } => format!("the copy has offset {base} twice"),
+            FollowerRefused::Overlap { base, .. } => format!("the copy contains offset {base} twice"),
             FollowerRefused::Storage(_) => {
                 let why = self.target.engine().failure().map_or("the disk is full".into(), |it| it.0);
                 format!("{}: {why}", self.target.path.display())
@@ -160,7 +160,7 @@ fn replay(journal: &mut JournalState, head: &RunHead, batches: &[Bytes], start: 
             replayed.map_or_else(ControlFlow::Break, ControlFlow::Continue)
         });
         if let Some(why) = malformed.unwrap_or_else(|error| Some(error.to_string())) {
-            return Err(format!("the batch at offset {}: {why}", header.base_offset));
+            return Err(format!("batch at offset {}: {why}", header.base_offset));
         }
     }
     Ok(())

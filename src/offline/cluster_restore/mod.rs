@@ -89,7 +89,7 @@ impl<'a> ClusterRestore<'a> {
             Some(open) if point.is_some() && points::chosen(&packs, point).await.is_ok_and(|it| it != open.point) => {
                 let (begun, new) = (open.plan.owner.generation, format!("--generation {next}"));
                 return Err(format!(
-                    "the restore of generation {begun} uses another restore point; {new} begins a new one"
+                    "the restore of generation {begun} uses a different restore point; use {new} to start a new restore"
                 ));
             }
             Some(open) => (open.point, Some(open.plan)),
@@ -109,8 +109,8 @@ impl<'a> ClusterRestore<'a> {
     pub fn question(&self) -> Option<String> {
         let (cluster, at) = (&self.image.cluster_id, timestamp_text(self.written_ms));
         let question = format!(
-            "This restores cluster {cluster} as of {at}, and takes its bucket: should it still run, it can upload \
-             nothing more. Is it gone for good?"
+            "This restores cluster {cluster} as of {at} and takes over its bucket. If that cluster is still running, \
+             it can no longer upload. Is it permanently lost?"
         );
         self.unstored.is_some().then_some(question)
     }
@@ -133,14 +133,16 @@ impl<'a> ClusterRestore<'a> {
         {
             self = ClusterRestore::examine(self.env, self.transfer, self.choices).await?;
             if self.unstored.is_some() {
-                return Err("another node was restored at the same time, in a restore of its own".into());
+                return Err("another node started a separate restore at the same time".into());
             }
         }
         self.plan.claim(&self.packs).await?;
         self.writing().write(&targets).await?;
         targets.finish()?;
         let left = self.plan.finish(&self.packs, self.transfer.node()).await;
-        let left = left.map_err(|why| format!("this node is restored, but the bucket was not told so: {why}"))?;
+        let left = left.map_err(|why| {
+            format!("this node is restored, but its completion could not be recorded in the bucket: {why}")
+        })?;
         Ok((self.statement(), self.next_steps(&left)))
     }
 
@@ -151,15 +153,15 @@ impl<'a> ClusterRestore<'a> {
 
     fn next_steps(&self, left: &BTreeSet<BrokerId>) -> String {
         let (node, voter, config) = (self.transfer.node(), self.plan.voter, self.transfer.config);
-        let mut steps = vec![format!("Node {node} is restored. Start it with the same settings.")];
+        let mut steps = vec![format!("Node {node} is restored. Start it with the same configuration.")];
         if !left.is_empty() {
-            steps.push(format!("Run this command on the other nodes, too: {}.", id_list(left)));
+            steps.push(format!("Run this command on the remaining nodes: {}.", id_list(left)));
         }
         if node != voter {
-            steps.push(format!("It waits for node {voter}, which has the metadata."));
+            steps.push(format!("This node will wait for node {voter}, which has the cluster metadata."));
         }
         if node != voter && config.has_role("controller") && config.voters().is_empty() {
-            steps.push("It votes after `kafka-metadata-quorum add-controller`, or by auto-join.".into());
+            steps.push("It becomes a voter after `kafka-metadata-quorum add-controller`, or through auto-join.".into());
         }
         steps.join(" ")
     }
@@ -172,7 +174,7 @@ pub async fn examine_restore_point<'a>(
     choices: &'a RestoreChoices,
     name: &str,
 ) -> Result<ClusterRestore<'a>, String> {
-    let malformed = || format!("--restore-point {name}: expected a name that --list prints");
+    let malformed = || format!("invalid value \"{name}\" for --restore-point: expected a name shown by --list");
     ClusterRestore::examine_at(env, transfer, choices, Some(RestorePointName::parse(name).ok_or_else(malformed)?)).await
 }
 
@@ -187,7 +189,7 @@ pub async fn list_restore_points(
 
 /// The objects of the cluster that is meant.
 async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoices) -> Result<Packs, String> {
-    let unset = "ottla.tier.url is not set. Give the settings that the node will start with: --config FILE";
+    let unset = "ottla.tier.url is not set. Specify the node's configuration file with --config FILE";
     let bucket = Bucket::open(env, transfer.config)?.ok_or(unset)?;
     let bucket = if choices.is_dry_run { bucket.read_only() } else { bucket };
     let root = transfer.config.broker().root_key_source().map(RootKeys::load);
@@ -202,10 +204,10 @@ async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoic
     }
     if found.len() > 1 {
         let ids: Vec<_> = found.into_iter().map(|(cluster, _)| cluster).collect();
-        return Err(format!("{bucket} holds several clusters: {}. Name one with --cluster-id", ids.join(", ")));
+        return Err(format!("{bucket} contains several clusters: {}. Select one with --cluster-id", ids.join(", ")));
     }
     let whose = choices.cluster_id.as_ref().map_or("any cluster".to_owned(), |id| format!("cluster {id}"));
-    let none = || format!("{bucket} has no restore point of {whose}. ottla.tier.url must be that of the lost cluster");
+    let none = || format!("{bucket} has no restore point for {whose}. ottla.tier.url must match the lost cluster's");
     found.pop().map(|(_, packs)| packs).ok_or_else(none)
 }
 
@@ -219,14 +221,16 @@ fn joined(
 ) -> Result<Option<OpenRestore>, String> {
     let Some(open) = open.filter(|_| choices.generation != Some(next)) else {
         return match choices.generation.filter(|asked| *asked != next) {
-            Some(asked) => Err(format!("--generation {asked}: no such restore is under way, and the next is {next}")),
+            Some(asked) => {
+                Err(format!("--generation {asked}: no such restore is in progress; the next generation is {next}"))
+            }
             None => Ok(None),
         };
     };
     let generation = open.plan.owner.generation;
     let has_brokers = choices.brokers.is_empty() || choices.brokers == open.plan.brokers;
     let doubt = match choices.generation {
-        Some(asked) if asked != generation => Some(format!("--generation says {asked}")),
+        Some(asked) if asked != generation => Some(format!("--generation is {asked}")),
         _ if !choices.skipped.is_subset(&open.plan.skipped) => Some("it does not skip these topics".to_owned()),
         Some(_) if has_brokers => None,
         _ => open.doubt(node, &choices.brokers, now_ms),
@@ -237,8 +241,8 @@ fn joined(
     }
     doubt.map_or(Ok(Some(open)), |why| {
         Err(format!(
-            "the restore of generation {generation} is not finished, but {why}. Nothing was changed. --generation \
-             {generation} joins it; --generation {next} begins a new one, which all nodes must then run"
+            "the restore of generation {generation} is still in progress, but {why}. Nothing was changed. Use \
+             --generation {generation} to join it, or --generation {next} on all nodes to start a new restore"
         ))
     })
 }
@@ -258,15 +262,17 @@ fn new_plan(
         true if old.len() <= 1 => BTreeSet::from([node]),
         true => {
             return Err(format!(
-                "the lost cluster had the brokers {}, and the settings name no other node. Name the brokers of the new \
-                 one: --brokers {node} if this is the only one",
+                "the lost cluster had brokers {}, but the configuration lists no other node. Specify the new cluster's \
+                 brokers: --brokers {node} if this is the only one",
                 id_list(&old)
             ));
         }
     };
     let named = config.voters().into_iter().chain(config.initial_controllers()).map(|(id, ..)| BrokerId(id));
     let controllers: Vec<BrokerId> = config.has_role("controller").then_some(node).into_iter().chain(named).collect();
-    let voter = *controllers.first().ok_or("the settings name no controller by its id. Restore a controller first")?;
+    let voter = *controllers
+        .first()
+        .ok_or("the configuration does not list any controller by node ID. Restore a controller first")?;
     let nodes = brokers.iter().copied().chain(controllers).collect();
     if let Some(name) = choices.skipped.iter().find(|name| image.topics.by_name(name).is_none()) {
         return Err(format!("--skip-topic {name}: the restore point has no such topic"));
@@ -277,21 +283,27 @@ fn new_plan(
 fn check_node(transfer: &Transfer<'_>, plan: &RestorePlan, image: &ClusterImage) -> Result<(), String> {
     let (node, config, brokers) = (transfer.node(), transfer.config, id_list(&plan.brokers));
     if config.has_role("broker") != plan.brokers.contains(&node) || plan.brokers.is_empty() {
-        let is = if config.has_role("broker") { "a" } else { "no" };
+        let is = if config.has_role("broker") { "a" } else { "not a" };
         return Err(format!(
-            "node {node} is {is} broker, and the restore is for the brokers {brokers}. Name the node.id of every \
-             broker of the new cluster: --brokers 1,2,3"
+            "node {node} is {is} broker, but the restore is for brokers {brokers}. List the node.id of every broker in \
+             the new cluster, such as --brokers 1,2,3"
         ));
     }
     if !plan.nodes.contains(&node) {
-        return Err(format!("node {node} needs no restore: `ottla storage format` lets it join the restored cluster"));
+        return Err(format!(
+            "node {node} does not need a restore: run `ottla storage format` so that it can join the restored cluster"
+        ));
     }
     if node == plan.voter && !config.has_role("controller") {
-        return Err(format!("process.roles: node {node} is to get the metadata, and must be a controller"));
+        return Err(format!(
+            "process.roles: node {node} must be a controller, because it receives the cluster metadata"
+        ));
     }
     let is_unknown = |(name, level): &(&str, i16)| transfer.supported.get(*name).is_none_or(|(_, max)| level > max);
     match image.features.iter().find(is_unknown) {
-        Some((name, level)) => Err(format!("the cluster has level {level} of the feature {name}: use a newer release")),
+        Some((name, level)) => {
+            Err(format!("the cluster uses feature {name} at level {level}, which requires a newer version of Ottla"))
+        }
         None => Ok(()),
     }
 }

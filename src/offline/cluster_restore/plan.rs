@@ -58,21 +58,21 @@ impl OpenRestore {
             is_sound.then(|| OpenRestore { plan, point: bytes.slice(length + 1..), done })
         };
         let open =
-            read().ok_or_else(|| format!("{name} in the bucket is damaged. Delete it to begin a new restore"))?;
+            read().ok_or_else(|| format!("{name} in the bucket is corrupt. Delete it to start a new restore"))?;
         Ok(Some(open).filter(|open| !open.plan.nodes.is_subset(&open.done)))
     }
 
     /// Why `node` must not join unasked; `brokers` are those of its command line.
     pub(super) fn doubt(&self, node: BrokerId, brokers: &BTreeSet<BrokerId>, now_ms: WallMillis) -> Option<String> {
         if !brokers.is_empty() && *brokers != self.plan.brokers {
-            Some(format!("it is for the brokers {}", id_list(&self.plan.brokers)))
+            Some(format!("it is for brokers {}", id_list(&self.plan.brokers)))
         } else if !self.plan.nodes.contains(&node) {
-            Some(format!("it is for the nodes {}", id_list(&self.plan.nodes)))
+            Some(format!("it is for nodes {}", id_list(&self.plan.nodes)))
         } else if self.done.contains(&node) {
-            Some(format!("node {node} has been restored in it before"))
+            Some(format!("node {node} has already been restored as part of it"))
         } else {
             let begun = self.plan.begun_ms;
-            (now_ms.saturating_sub(begun) > JOIN_MS_MAX).then(|| format!("it began at {}", timestamp_text(begun)))
+            (now_ms.saturating_sub(begun) > JOIN_MS_MAX).then(|| format!("it started at {}", timestamp_text(begun)))
         }
     }
 }
@@ -95,7 +95,9 @@ impl RestorePlan {
         let (newest, holder): (i64, KafkaUuid) = packs.owner().await.map_err(|error| error.to_string())?;
         if newest == generation && holder != token {
             let next = generation.saturating_add(1);
-            return Err(format!("a live cluster took generation {generation}. Stop it, and add --generation {next}"));
+            return Err(format!(
+                "a running cluster has claimed generation {generation}. Stop that cluster and add --generation {next}"
+            ));
         }
         Ok(())
     }

@@ -61,7 +61,9 @@ pub(super) async fn chosen(packs: &Packs, named: Option<RestorePointName>) -> Re
             before.topics.iter().any(|it| image.topics.by_id(it.id).is_some() || image.topics.was_deleted(it.id));
         Ok(if !is_related && has_tiered_records(&before) { earlier } else { bytes })
     };
-    choose.await.map_err(|error| format!("{error}. --list shows the restore points, and --restore-point chooses one"))
+    choose
+        .await
+        .map_err(|error| format!("{error}. Use --list to show the restore points and --restore-point to select one"))
 }
 
 fn has_tiered_records(image: &ClusterImage) -> bool {

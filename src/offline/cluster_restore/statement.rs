@@ -17,13 +17,12 @@ const NAMED_MAX: usize = 12;
 
 const MISSING: &str = "\
 Missing:
-  records from these ends on; new records get their offsets
-  changes after the restore point: topics, settings, users, ACLs, commits of groups, and erasures, which you must order
-    again
-  transactions may be torn, because each partition ends on its own: a committed one may lack a part. None stays open,
-    and transactional producers must be started again
-  groups that had read past an end go on at that end; others may get records a second time
-  without a root key: passwords and private keys in the dynamic settings of brokers and in mirrors";
+  records from the end offsets above onward; new records will reuse their offsets
+  changes after the restore point: topics, settings, users, ACLs, offset commits, and erasures (run those again)
+  possibly parts of committed transactions, because each partition ends at a different point. No transaction stays
+    open, and transactional producers must be restarted
+  group positions beyond an end offset: those groups resume at the end offset; others may receive duplicates
+  without a root key: passwords and private keys in dynamic broker settings and in mirrors";
 
 /// The outcome of a restore for the whole cluster.
 #[derive(Debug, Serialize)]
@@ -93,7 +92,8 @@ impl StatedTopic {
 
 impl fmt::Display for StatedTopic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let how = if self.source == "tier" { "read from the tier" } else { "loaded from its copy" };
+        let how =
+            if self.source == "tier" { "served from tiered storage" } else { "loaded from its copy in the bucket" };
         write!(f, "{}: {}, {how}", printable(&self.name), byte_size(self.bytes))?;
         if let Some(at_ms) = self.newest_record_ms {
             write!(f, ", newest record {}", timestamp_text(at_ms))?;
@@ -114,15 +114,15 @@ impl fmt::Display for RestoreStatement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let RestoreStatement { cluster_id, generation, topics, .. } = self;
         let brokers = self.brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        writeln!(f, "Cluster {}, generation {generation}, on the brokers {brokers}.", printable(cluster_id))?;
-        writeln!(f, "Restored, as of {}:", timestamp_text(self.restore_point_ms))?;
+        writeln!(f, "Cluster {}, generation {generation}, on brokers {brokers}.", printable(cluster_id))?;
+        writeln!(f, "Restored as of {}:", timestamp_text(self.restore_point_ms))?;
         let (acls, users) = (counted(self.acls, "ACL"), counted(self.scram_credentials, "SCRAM credential"));
-        let (count, orders) = (counted(topics.len(), "topic"), counted(self.orders, "order"));
-        writeln!(f, "  {count} with ids and settings, {acls}, {users}, {orders}")?;
+        let (count, orders) = (counted(topics.len(), "topic"), counted(self.orders, "job"));
+        writeln!(f, "  {count} with IDs and settings, {acls}, {users}, {orders}")?;
         let (empty, found): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.source == "nothing");
         found.iter().try_for_each(|topic| writeln!(f, "  {topic}"))?;
         if !empty.is_empty() {
-            writeln!(f, "These topics have nothing in the bucket, and come back empty, at offset 0:")?;
+            writeln!(f, "These topics have no data in the bucket and are restored empty, at offset 0:")?;
             empty.iter().try_for_each(|topic| writeln!(f, "  {}", printable(&topic.name)))?;
         }
         f.write_str(MISSING)

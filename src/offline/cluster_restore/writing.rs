@@ -61,7 +61,7 @@ impl NodeWriting<'_> {
         let encrypted = image.topics.iter().filter(|topic| config.encrypts(&topic.name, &settings(topic)));
         let wanted: Vec<_> = encrypted.map(|topic| (topic.id, image.orders.key_generation(topic.id))).collect();
         if !wanted.is_empty() {
-            let ring = ring.ok_or("the cluster has encrypted topics, and ottla.encryption.root.key is not set")?;
+            let ring = ring.ok_or("the cluster has encrypted topics, but ottla.encryption.root.key is not set")?;
             ring.prepare(&wanted).map_err(|error| error.to_string())?;
         }
         for directory in directories {

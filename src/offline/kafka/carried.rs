@@ -61,7 +61,7 @@ impl Heir<'_> {
             acl: Acl { pattern: pattern.clone(), rule: rule.clone() },
             exists: true,
         }));
-        notes.extend(left.iter().map(|(what, names)| format!("the setting {what} {} is left out", listed(names))));
+        notes.extend(left.iter().map(|(what, names)| format!("skipped setting {what} {}", listed(names))));
         records
     }
 
@@ -100,7 +100,7 @@ fn holder(kind: ResourceKind) -> &'static str {
     match kind {
         ResourceKind::Topic => "topic",
         ResourceKind::Broker => "broker",
-        ResourceKind::ClientMetrics => "the subscription to metrics",
+        ResourceKind::ClientMetrics => "client metrics subscription",
         ResourceKind::Group => "group",
     }
 }

@@ -71,8 +71,8 @@ impl ExpiringRecords {
         }
         let sentence = |((topic, group), (unread, limits)): (_, (i64, RetentionForecast))| {
             format!(
-                "WARNING: retention will delete {} of topic {topic} that group {group} has not read. To keep them, \
-                 start with --override log.initial.task.delay.ms=3600000, and set {} on the topic",
+                "WARNING: retention will delete {} in topic {topic} that group {group} has not consumed. To keep them, \
+                 start the broker with --override log.initial.task.delay.ms=3600000 and set {} on the topic",
                 counted(unread, "record"),
                 limits.remedy()
             )

@@ -58,11 +58,11 @@ pub fn export_with_keys(env: &Env, transfer: &Transfer<'_>, keys: &KeySettings) 
     UnfinishedMark::Export.check(transfer)?;
     let mut notes = Vec::new();
     if dirs.iter().any(|dir| dir.ring.is_some()) {
-        notes.push("Kafka has no encryption at rest: the export holds all records and secrets in the clear".into());
+        notes.push("Kafka has no encryption at rest: the export contains all records and secrets in plaintext".into());
     }
     let copies: Vec<_> = dirs.iter_mut().filter_map(|dir| dir.metadata.take()).collect();
     let source = &newest_metadata(&copies, &mut notes)
-        .ok_or("no directory holds the metadata of the cluster. Name that of a controller, too")?;
+        .ok_or("none of the directories contains the cluster metadata. Also specify a controller's directory")?;
     refuse_mirroring(source)?;
     let logs = best_logs(&dirs, source, &mut notes)?;
     refuse_tiered(source, &logs)?;
@@ -80,7 +80,7 @@ pub fn export_with_keys(env: &Env, transfer: &Transfer<'_>, keys: &KeySettings) 
     };
     let records = Heir { node: transfer.node(), placement: &placement, knows: &knows }.records(source, &mut notes);
     if source.acls.memberships().any(|membership| source.acls.is_marked(&membership)) {
-        notes.push("Kafka has no roles: give their members ACLs of their own".into());
+        notes.push("Kafka has no roles: create separate ACLs for each role member".into());
     }
     let image = ClusterImage::default().try_replay(&records).map_err(|misfit| misfit.to_string())?;
     let image = ClusterImage { index: source.index, ..image };
@@ -96,16 +96,16 @@ fn check_settings(transfer: &Transfer<'_>) -> Result<(), String> {
     transfer.check_roles()?;
     let voters = transfer.config.voters();
     if transfer.targets().len() != 1 {
-        return Err("log.dirs: an export writes one directory. Name it with --data-dir".into());
+        return Err("log.dirs: an export writes to a single directory. Specify it with --data-dir".into());
     }
     if voters.len() > 1 {
-        return Err("controller.quorum.voters: an export is a cluster of one node. Name only that node, or use \
-                    controller.quorum.bootstrap.servers instead, with which controllers can be added"
+        return Err("controller.quorum.voters: an export creates a single-node cluster. List only that node, or use \
+                    controller.quorum.bootstrap.servers instead, which lets you add controllers later"
             .into());
     }
     if voters.is_empty() && transfer.endpoints.is_empty() {
-        return Err("the settings name no controller. Give those that Kafka will start with: --config \
-                    server.properties"
+        return Err("the configuration defines no controller. Specify the configuration file that Kafka will use: \
+                    --config server.properties"
             .into());
     }
     Ok(())
@@ -120,8 +120,8 @@ pub(super) fn refuse_mirroring(source: &ClusterImage) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "a mirror still copies {}, and Kafka cannot go on with that. Start the cluster and run `ottla cluster-mirrors \
-         --stop`, with --force if the mirror's source is gone",
+        "a mirror is still replicating {}, and Kafka cannot continue it. Start the cluster and run `ottla \
+         cluster-mirrors --stop`, with --force if the source cluster is permanently lost",
         listed(&names)
     ))
 }
@@ -138,8 +138,9 @@ fn refuse_tiered(source: &ClusterImage, logs: &BTreeMap<TopicIdPartition, Source
         return Ok(());
     }
     Err(format!(
-        "records of {} are only in the tier, which Kafka cannot read. Start the cluster, set \
-         ottla.tier.fetch.back=true on each such topic, and wait until `ottla status` shows nothing of it in the tier",
+        "some records of {} exist only in tiered storage, which Kafka cannot read. Start the cluster, set \
+         ottla.tier.fetch.back=true on each of these topics, and wait until `ottla status` shows no tiered data for \
+         them",
         listed(&names)
     ))
 }
@@ -155,7 +156,7 @@ fn open_sources(paths: &[PathBuf], keys: &KeySettings) -> Result<Vec<SourceDir>,
         let lock = directory::lock(&path)?;
         let dir = SourceDir::open(lock, ring).map_err(at(&path))?;
         if let Some(other) = dirs.first().filter(|other| other.identity.cluster_id != dir.identity.cluster_id) {
-            return Err(format!("{} and {} are of different clusters", other.lock.path.display(), path.display()));
+            return Err(format!("{} and {} belong to different clusters", other.lock.path.display(), path.display()));
         }
         dirs.push(dir);
     }
@@ -209,15 +210,15 @@ fn write_logs(
 
 impl SourceDir {
     fn open(lock: LockedDir, ring: Option<KeyRing>) -> Result<SourceDir, String> {
-        let identity = Identity::read(&lock.path)?.ok_or("has no meta.properties")?;
+        let identity = Identity::read(&lock.path)?.ok_or("meta.properties is missing")?;
         let (records, mut findings) = (lock.path.join("records"), Vec::new());
         if !records.is_dir() {
-            return Err("is no data directory of Ottla (it has no folder records)".into());
+            return Err("not an Ottla data directory (the records subdirectory is missing)".into());
         }
         let stored = directory::metadata(&lock.path, ring.as_ref(), &mut findings)?;
         let frozen = Frozen::open(&records, false, &mut findings).map_err(|failure| failure.0)?;
         if let Some(damage) = findings.iter().find(|finding| finding.severity == Severity::Damage) {
-            return Err(format!("is damaged (see ottla verify): {damage}"));
+            return Err(format!("corrupt data (run ottla verify): {damage}"));
         }
         let metadata = stored.filter(|stored| !stored.image.cluster_id.is_none()).map(|stored| MetadataCopy {
             node: BrokerId(identity.node_id),
@@ -246,9 +247,7 @@ impl SourceDir {
             true
         });
         scanned.map_err(|failure| failure.0)?;
-        rows.into_iter()
-            .collect::<Option<_>>()
-            .ok_or_else(|| "is damaged (see ottla verify): a row is malformed".into())
+        rows.into_iter().collect::<Option<_>>().ok_or_else(|| "corrupt data (run ottla verify): malformed row".into())
     }
 }
 
@@ -265,7 +264,7 @@ impl SourceLog<'_> {
                 progress.add(batch.len());
                 let unreadable = |why: &dyn std::fmt::Display| {
                     format!(
-                        "{}: the batch at offset {} cannot be read: {why}",
+                        "{}: cannot read the batch at offset {}: {why}",
                         self.dir.lock.path.display(),
                         header.base_offset
                     )
@@ -285,18 +284,21 @@ impl SourceLog<'_> {
     /// Kafka would take a batch with a wrong CRC for the end of the log.
     fn batch(&self, row: &Row<'_>) -> Result<(BatchHeader, bytes::Bytes), String> {
         let found = keys::base_of_batch(self.number, row.key).zip(row.batch());
-        let (base, place) = found.ok_or_else(|| self.damaged("the row of a batch is malformed"))?;
+        let (base, place) = found.ok_or_else(|| self.damaged("malformed batch row"))?;
         let batch = self.dir.frozen.read(place).map_err(|why| self.damaged(&why))?;
         let is_sound = |header: &BatchHeader| {
             header.base_offset == base && header.size_bytes() == batch.len() && ottla_records::crc_matches(&batch)
         };
         let header = BatchHeader::parse(&batch).ok().filter(is_sound);
-        Ok((header.ok_or_else(|| self.damaged(&format!("the batch at offset {base} has changed")))?, batch))
+        Ok((header.ok_or_else(|| self.damaged(&format!("the batch at offset {base} is invalid")))?, batch))
     }
 
     fn damaged(&self, what: &str) -> String {
         let path = self.dir.lock.path.display();
-        format!("{path} is damaged (see ottla verify): {what}. Leave it out if other brokers have its partitions")
+        format!(
+            "{path} is corrupt (run ottla verify): {what}. Omit this directory if other brokers have replicas of its \
+             partitions"
+        )
     }
 }
 

@@ -83,7 +83,7 @@ fn open_sources(paths: &[PathBuf]) -> Result<(Vec<KafkaDir>, Vec<PathBuf>), Stri
         }
         let dir = KafkaDir::open(path)?;
         if let Some(other) = dirs.first().filter(|other| other.cluster_id != dir.cluster_id) {
-            return Err(format!("{} and {} are of different clusters", other.path.display(), path.display()));
+            return Err(format!("{} and {} belong to different clusters", other.path.display(), path.display()));
         }
         dirs.push(dir);
     }
@@ -93,13 +93,13 @@ fn open_sources(paths: &[PathBuf]) -> Result<(Vec<KafkaDir>, Vec<PathBuf>), Stri
 fn kraft_metadata(dirs: &[KafkaDir], notes: &mut Vec<String>) -> Result<ClusterImage, String> {
     let mut copies = Vec::new();
     for dir in dirs {
-        let cure = |why| format!("{why}. If other nodes have a sound {METADATA_LOG}, move this one away");
+        let cure = |why| format!("{why}. If other nodes have an intact {METADATA_LOG}, move this one elsewhere");
         copies.extend(read_metadata(dir, notes).map_err(cure)?);
     }
     newest_metadata(&copies, notes).ok_or_else(|| {
         format!(
-            "no directory holds Kafka's metadata ({METADATA_LOG}). Name all log.dirs, and each metadata.log.dir, of \
-             brokers and controllers"
+            "none of the directories contains Kafka's metadata ({METADATA_LOG}). Specify all log.dirs and each \
+             metadata.log.dir of the brokers and controllers"
         )
     })
 }
@@ -112,8 +112,8 @@ fn zookeeper_metadata(
 ) -> Result<ClusterImage, String> {
     if folders.is_empty() {
         return Err(format!(
-            "{} is of a cluster with ZooKeeper, which has its topics, settings and ACLs. Name the dataDir of one \
-             ZooKeeper server, too, and its dataLogDir if that is set",
+            "{} belongs to a ZooKeeper-based cluster, whose topics, settings and ACLs are stored in ZooKeeper. Also \
+             specify the dataDir of one ZooKeeper server, and its dataLogDir if set",
             dir.path.display()
         ));
     }
@@ -124,8 +124,8 @@ fn check_source(transfer: &Transfer<'_>, dirs: &[KafkaDir], source: &ClusterImag
     let node = transfer.node();
     if !transfer.config.is_set("node.id") && dirs.iter().all(|dir| dir.node != node) {
         return Err(format!(
-            "node.id is not set, and no directory is of node {node}. Give the settings that the node will start with: \
-             --config server.properties"
+            "node.id is not set, and none of the directories belongs to node {node}. Specify the node's configuration \
+             file: --config server.properties"
         ));
     }
     let oldest = (METADATA_VERSION, source.features.level(METADATA_VERSION));
@@ -133,8 +133,9 @@ fn check_source(transfer: &Transfer<'_>, dirs: &[KafkaDir], source: &ClusterImag
         let (min, max) = transfer.supported.get(name).copied().unwrap_or((0, 0));
         if !(min..=max).contains(&level) {
             return Err(format!(
-                "the cluster has level {level} of the feature {name}, and this program supports {min} to {max}. Change \
-                 it with kafka-features, or copy the running cluster with `ottla cluster-mirrors`"
+                "the cluster uses feature {name} at level {level}, but this version of Ottla supports levels {min} to \
+                 {max}. Change the level with kafka-features, or mirror the running cluster with `ottla \
+                 cluster-mirrors`"
             ));
         }
     }
@@ -145,8 +146,8 @@ fn check_source(transfer: &Transfer<'_>, dirs: &[KafkaDir], source: &ClusterImag
     match source.settings.names(ResourceKind::Topic).find(is_tiered) {
         None => Ok(()),
         Some(name) => Err(format!(
-            "topic {name} has remote.storage.enable, so only its newest records are in the directories, and Ottla \
-             does not read Kafka's tier. Copy the running cluster with `ottla cluster-mirrors`"
+            "topic {name} has remote.storage.enable set, so the directories contain only its newest records, and Ottla \
+             cannot read Kafka's tiered storage. Mirror the running cluster with `ottla cluster-mirrors`"
         )),
     }
 }
@@ -165,12 +166,12 @@ fn find_logs<'a>(
             };
             let Some((topic, partition)) = topic.and_then(|topic| Some((topic, topic.partition(log.partition)?)))
             else {
-                notes.push(format!("{} is left out: the metadata has no such partition", log.folder.display()));
+                notes.push(format!("skipped {}: the partition is not in the cluster metadata", log.folder.display()));
                 continue;
             };
             // Kafka tells the controller of the new directory when the copy has caught up (KAFKA-16082).
             if log.is_future && dir.id != Some(partition.directory(dir.node)) {
-                notes.push(format!("{} is left out: it is an unfinished copy", log.folder.display()));
+                notes.push(format!("skipped {}: it is an unfinished copy", log.folder.display()));
             } else if electable(partition).contains(&dir.node) {
                 log.topic = topic.name.to_string();
                 found.entry(TopicIdPartition { topic: topic.id, partition: log.partition }).or_default().push(log);
@@ -244,9 +245,12 @@ impl Import<'_> {
                 Err(NotCopied::Source(why)) => damage.push(why),
                 Ok(log @ ImportedLog { torn_bytes, .. }) => {
                     let folder = source.folder.display();
-                    self.notes.extend(damage.iter().map(|why| format!("{why}; {name} comes from {folder} instead")));
+                    self.notes
+                        .extend(damage.iter().map(|why| format!("{why}; {name} was imported from {folder} instead")));
                     if torn_bytes > 0 {
-                        self.notes.push(format!("{folder}: {torn_bytes} bytes of a torn tail are left out"));
+                        self.notes.push(format!(
+                            "{folder}: skipped {torn_bytes} bytes of an incomplete write at the end of the log"
+                        ));
                     }
                     *bytes += log.bytes;
                     self.next_producer_id = self.next_producer_id.max(log.next_producer_id);
@@ -257,7 +261,10 @@ impl Import<'_> {
                 }
             }
         }
-        Err(format!("{name}: no in-sync replica is sound: {}. Name the directories of all brokers", damage.join("; ")))
+        Err(format!(
+            "{name}: no in-sync replica is intact: {}. Specify the directories of all brokers",
+            damage.join("; ")
+        ))
     }
 
     fn write_metadata(mut self, targets: &TargetDirs) -> Result<TransferReport, String> {

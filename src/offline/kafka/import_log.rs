@@ -99,7 +99,7 @@ impl LogImport<'_> {
         let SegmentReader { end, torn_bytes, .. } = reader;
         if source.dir.is_clean && end < source.recovery_point() {
             let (folder, synced) = (source.folder.display(), source.recovery_point());
-            return Err(format!("{folder} ends at offset {end}, and had records up to {synced}").into());
+            return Err(format!("{folder} ends at offset {end}, but its recovery point is {synced}").into());
         }
         if end > log.log_end() {
             // Compaction has removed the last batches. Consumers and followers reach the end only by a batch.
@@ -137,7 +137,7 @@ impl LogImport<'_> {
         });
         let end = appended.map_err(|refused| match refused {
             FollowerRefused::Unsound(why) => NotCopied::Source(at(folder)(why)),
-            FollowerRefused::Overlap { base, .. } => NotCopied::Source(at(folder)(format!("has offset {base} twice"))),
+            FollowerRefused::Overlap { base, .. } => NotCopied::Source(at(folder)(format!("duplicate offset {base}"))),
             FollowerRefused::Storage(_) => {
                 NotCopied::Target(self.target.engine().failure().map_or("the disk is full".into(), |it| it.0))
             }

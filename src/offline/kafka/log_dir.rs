@@ -68,19 +68,22 @@ impl KafkaDir {
     pub(super) fn open(path: &Path) -> Result<KafkaDir, String> {
         let (shown, file) = (path.display(), path.join("meta.properties"));
         if path.join(UNFINISHED_EXPORT).exists() {
-            return Err(format!("{shown} holds an export that did not finish. Run `ottla export` again"));
+            return Err(format!("{shown} contains an unfinished export. Run `ottla export` again"));
         }
-        let missing = || format!("{shown} has no meta.properties. Name the folders that Kafka's log.dirs lists");
+        let missing = || format!("{shown} has no meta.properties. Specify the directories listed in Kafka's log.dirs");
         let properties = ottla_config::parse_properties(&text_of(&file)?.ok_or_else(missing)?).map_err(at(&file))?;
         let value = |key: &str| properties.get(key).map(|entry| entry.value.trim());
         let has_zookeeper = value("version") == Some("0");
         let key = if has_zookeeper { "broker.id" } else { "node.id" };
-        let node = value(key).and_then(|id| id.parse().ok()).ok_or(format!("has no {key}")).map_err(at(&file))?;
+        let node = value(key)
+            .and_then(|id| id.parse().ok())
+            .ok_or(format!("{key} is missing or invalid"))
+            .map_err(at(&file))?;
         Ok(KafkaDir {
             modified: modified(path)?,
             _lock: lock(path)?,
             path: path.to_owned(),
-            cluster_id: value("cluster.id").ok_or("has no cluster.id").map_err(at(&file))?.to_owned(),
+            cluster_id: value("cluster.id").ok_or("cluster.id is missing").map_err(at(&file))?.to_owned(),
             node: BrokerId(node),
             has_zookeeper,
             id: value("directory.id").and_then(KafkaUuid::parse),
@@ -96,7 +99,7 @@ impl KafkaDir {
         if modified(&self.path)? == self.modified {
             return Ok(());
         }
-        Err(format!("{} has changed meanwhile. Stop Kafka, and run the command again", self.path.display()))
+        Err(format!("{} changed during the import. Stop Kafka and run the command again", self.path.display()))
     }
 
     /// The logs of partitions. Those that Kafka has set aside are named in `notes`.
@@ -109,7 +112,7 @@ impl KafkaDir {
                 continue;
             }
             if name.ends_with("-delete") || name.ends_with("-stray") {
-                notes.push(format!("{} is left out: Kafka was deleting it, or had set it aside", folder.display()));
+                notes.push(format!("skipped {}: Kafka had marked it as deleted or stray", folder.display()));
                 continue;
             }
             let future = name.strip_suffix("-future").and_then(|name| name.rsplit_once('.'));
@@ -188,7 +191,7 @@ fn lock(path: &Path) -> Result<Option<File>, String> {
     };
     match fcntl_lock(&file, FlockOperation::NonBlockingLockShared) {
         Err(Errno::AGAIN | Errno::ACCESS) => {
-            Err(format!("{} is in use by a running Kafka: stop it first", path.display()))
+            Err(format!("{} is in use by a running Kafka process: stop it first", path.display()))
         }
         locked => locked.map(|()| Some(file)).map_err(at(&name)),
     }
@@ -214,7 +217,7 @@ fn checkpoint(path: &Path) -> Result<Checkpoint, String> {
     };
     let entries: Option<Checkpoint> = text.lines().skip(2).map(entry).collect();
     let is_whole = |entries: &Checkpoint| text.is_empty() || text.starts_with(&format!("0\n{}\n", entries.len()));
-    entries.filter(is_whole).ok_or("is malformed").map_err(at(path))
+    entries.filter(is_whole).ok_or("malformed checkpoint file").map_err(at(path))
 }
 
 fn topic_id_in(folder: &Path) -> Result<Option<TopicId>, String> {

@@ -63,7 +63,11 @@ pub(super) fn read_metadata(dir: &KafkaDir, notes: &mut Vec<String>) -> Result<O
     }
     let index = snapshot.max(ImageIndex { controller_epoch: reader.epoch.unwrap_or(0), next_offset: reader.end });
     if reader.torn_bytes > 0 {
-        notes.push(format!("{}: {} bytes of a torn tail are left out", folder.display(), reader.torn_bytes));
+        notes.push(format!(
+            "{}: skipped {} bytes of an incomplete write at the end of the log",
+            folder.display(),
+            reader.torn_bytes
+        ));
     }
     let voters = replay.voters.take().or_else(|| static_voters(&folder)).unwrap_or_default();
     let image = replay.finish().map_err(at(&folder))?;
@@ -91,7 +95,11 @@ impl Replay {
         while let Some(batches) = reader.read()? {
             self.batches(batches, 0).map_err(at(&path))?;
         }
-        if self.ends_with_footer { Ok(index) } else { Err(format!("{} ends before its footer", path.display())) }
+        if self.ends_with_footer {
+            Ok(index)
+        } else {
+            Err(format!("{} is truncated: the snapshot footer is missing", path.display()))
+        }
     }
 
     fn batches(&mut self, batches: Bytes, from: Offset) -> Result<(), String> {
@@ -136,7 +144,7 @@ impl Replay {
             }
             KraftRecord::PartitionChange(it) => {
                 let partition = self.partitions.get_mut(&it.topic).and_then(|topic| topic.get_mut(&it.index));
-                partition.ok_or("a change of an unknown partition")?.apply(&change(it));
+                partition.ok_or("change record for an unknown partition")?.apply(&change(it));
                 return Ok(());
             }
             KraftRecord::ClearElr(topic) => {
@@ -149,13 +157,13 @@ impl Replay {
                 MetadataRecord::RemoveTopic { id: topic.id }
             }
             KraftRecord::Config(it) => MetadataRecord::Config {
-                kind: ResourceKind::from_code(it.kind as u8).ok_or("a setting of an unknown kind of resource")?,
+                kind: ResourceKind::from_code(it.kind as u8).ok_or("config record with an unknown resource type")?,
                 name: it.name.to_string(),
                 key: it.key.to_string(),
                 value: it.value.as_deref().map(str::to_owned),
             },
             KraftRecord::Acl(it) => {
-                let acl = acl(&it).ok_or("an ACL of a kind that Apache Kafka 4.4 lacks")?;
+                let acl = acl(&it).ok_or("ACL of a type unknown to Apache Kafka 4.4")?;
                 self.acls.insert(it.id, acl.clone());
                 MetadataRecord::AccessControl { acl, exists: true }
             }
@@ -266,7 +274,7 @@ fn credential(record: &ScramCredentialRecord) -> ScramCredential {
 }
 
 fn scram(user: &str, mechanism: i8, credential: Option<ScramCredential>) -> Result<MetadataRecord, String> {
-    let mechanism = ScramMechanism::from_code(mechanism).ok_or("a credential of an unknown SCRAM mechanism")?;
+    let mechanism = ScramMechanism::from_code(mechanism).ok_or("credential with an unknown SCRAM mechanism")?;
     Ok(MetadataRecord::ScramCredential { user: user.to_owned(), mechanism, credential })
 }
 
@@ -284,7 +292,7 @@ fn token(record: &DelegationTokenRecord) -> MetadataRecord {
 
 fn quota(record: &ClientQuotaRecord) -> Result<MetadataRecord, String> {
     let parts = record.entity.iter().map(|part| (part.kind.to_string(), part.name.as_deref().map(str::to_owned)));
-    let entity = QuotaEntity::of(&parts.collect()).map_err(|_| "a quota of an unknown kind of entity")?;
+    let entity = QuotaEntity::of(&parts.collect()).map_err(|_| "quota with an unknown entity type")?;
     let value = (!record.is_removed).then_some(QuotaValue(f64::from_bits(record.value as u64)));
     Ok(MetadataRecord::ClientQuota { entity, key: record.key.to_string(), value })
 }

@@ -35,8 +35,8 @@ pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) 
     let absent: Vec<_> = newest.voters.iter().filter(|id| copies.iter().all(|copy| copy.node != **id)).collect();
     if 2 * absent.len() > newest.voters.len() {
         notes.push(format!(
-            "the metadata of most controllers is not given (node {}). If the cluster ran on after node {} had stopped, \
-             later topics, settings and records are missing",
+            "the metadata directories of most controllers were not specified (node {}). If the cluster kept running \
+             after node {} stopped, later topics, settings and records are missing",
             listed(&absent),
             newest.node
         ));
@@ -89,8 +89,8 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     if !without_leader.is_empty() {
         notes.push(format!(
-            "followers stand in for leaders whose directories are not given, so the last records with acks=1 may be \
-             missing: {}",
+            "the leader's directory was not specified for these partitions, so a follower was used and the latest \
+             records produced with acks=1 may be missing: {}",
             listed(&without_leader)
         ));
     }
@@ -98,8 +98,8 @@ pub(super) fn check_found<L: ReplicaLog>(
         return Ok(());
     }
     Err(format!(
-        "the directories hold no in-sync replica of {} ({}). Name all log directories of those brokers. If a broker \
-         stopped before it had created a new partition, start the cluster once more",
+        "the directories contain no in-sync replica of {} ({}). Specify all log directories of those brokers. If a \
+         broker stopped before it created a new partition, start the cluster once more",
         counted(missing.len(), "partition"),
         listed(&missing)
     ))

@@ -56,14 +56,14 @@ impl UnfinishedMark {
             let is_listed = || Identity::read(path).ok().flatten().is_some_and(|it| ids.contains(&id_line(&it)));
             if !path.join(self.name()).exists() && !is_listed() && !contents(path, self).map_err(at(path))?.is_empty() {
                 return Err(format!(
-                    "log.dirs: {shown} is not empty, and nothing was changed. Name an empty directory with --data-dir. \
-                     If this command has finished there before, start the broker on it"
+                    "log.dirs: {shown} is not empty, so nothing was changed. Specify an empty directory with \
+                     --data-dir. If this command already completed in that directory, start the broker on it"
                 ));
             }
             if let Some(source) = transfer.sources.iter().find(|source| overlap(source, path)) {
                 let source = source.display();
                 return Err(format!(
-                    "log.dirs: {shown} and the source {source} are inside each other. Name another one"
+                    "log.dirs: {shown} overlaps the source directory {source}. Specify a different directory"
                 ));
             }
         }
@@ -108,7 +108,7 @@ impl TargetDirs {
         if let Some(room) = room.filter(|room| *room < bytes) {
             let (room, bytes) = (room / 1_000_000, bytes.div_ceil(1_000_000));
             return Err(format!(
-                "log.dirs: {room} MB are free, and the records need {bytes} MB. Give it a larger disk"
+                "log.dirs: not enough free space: {room} MB available, {bytes} MB required. Use a larger disk"
             ));
         }
         transfer.progress.expect(bytes);

@@ -187,9 +187,9 @@ fn a_tail_of_every_length_is_torn_above_the_recovery_point_and_damage_below() {
         let length = if zeros > 0 { length - 1 } else { length };
         cluster.segment(1, 0, &[whole.clone(), torn.slice(..length), vec![0; zeros].into()]);
         assert_eq!(entries(&folder, 2), Ok(whole.to_vec()), "{length} bytes and {zeros} zeros");
-        assert!(entries(&folder, 3).unwrap_err().contains("damaged at byte"));
+        assert!(entries(&folder, 3).unwrap_err().contains("corrupt at byte"));
     }
-    assert!(cluster.check(&[1], &[whole]).contains("torn tail"));
+    assert!(cluster.check(&[1], &[whole]).contains("incomplete write"));
 }
 
 #[test]
@@ -241,11 +241,11 @@ fn a_damaged_replica_gives_way_to_another() {
     cluster.stop_cleanly(1);
     cluster.segment(1, 0, &[sound[0].clone(), damaged.into()]);
     cluster.segment(2, 0, &sound);
-    cluster.refuses(&[1], "orders-0: no in-sync replica is sound");
-    assert!(cluster.check(&[1, 2], &sound).contains("where offset 2 should begin; orders-0 comes from"));
+    cluster.refuses(&[1], "orders-0: no in-sync replica is intact");
+    assert!(cluster.check(&[1, 2], &sound).contains("where offset 2 should begin; orders-0 was imported from"));
     cluster.segment(1, 0, &sound[..1]);
     cluster.checkpoint(1, RECOVERY_POINTS, 4);
-    cluster.refuses(&[1], "ends at offset 2, and had records up to 4");
+    cluster.refuses(&[1], "ends at offset 2, but its recovery point is 4");
 }
 
 #[test]
@@ -303,11 +303,14 @@ fn metadata_that_may_be_old_or_is_torn_is_reported() {
     fs::write(metadata.join("quorum-state"), r#"{"currentVoters":[{"voterId":1},{"voterId":2},{"voterId":3}]}"#)
         .unwrap();
     cluster.segment(1, 0, &log);
-    assert!(cluster.check(&[1, 2], &log).contains("most controllers is not given (node 2, 3)"));
+    assert!(cluster.check(&[1, 2], &log).contains("most controllers were not specified (node 2, 3)"));
     let whole = Bytes::from(fs::read(metadata.join("00000000000000000000.log")).unwrap());
     cluster.write(2, METADATA_LOG, (0, ".log"), &[whole.clone(), whole.slice(..9)]);
     let torn = cluster.dir(2).join(METADATA_LOG);
-    assert_eq!(cluster.check(&[2, 1], &log), format!("{}: 9 bytes of a torn tail are left out", torn.display()));
+    assert_eq!(
+        cluster.check(&[2, 1], &log),
+        format!("{}: skipped 9 bytes of an incomplete write at the end of the log", torn.display())
+    );
 }
 
 #[test]
@@ -375,7 +378,7 @@ fn settings_that_mean_nothing_on_the_other_side_are_left_out() {
     cluster.segment(1, 0, &[]);
     assert_eq!(cluster.import(&[1]).unwrap().notes.len(), 3);
     let TransferReport { image, notes, .. } = cluster.export().unwrap();
-    assert_eq!(notes, ["the setting ottla.ack.from.memory of topic orders is left out"]);
+    assert_eq!(notes, ["skipped setting ottla.ack.from.memory of topic orders"]);
     assert_eq!(*image.settings.of(ResourceKind::Topic, "orders"), [("retention.ms".into(), "-1".into())].into());
     assert_eq!(image.settings.names(ResourceKind::Broker).count(), 0);
 }
@@ -386,14 +389,14 @@ fn what_cannot_be_imported_whole_is_refused() {
     tiered.refuses(&[1], "topic orders has remote.storage.enable");
     let feature = KraftRecord::FeatureLevel(FeatureLevelRecord { name: "other.version".into(), level: 1 });
     let cluster = Cluster::new(vec![feature]);
-    cluster.refuses(&[1], "level 1 of the feature other.version");
-    cluster.refuses(&[2], "no directory holds Kafka's metadata");
+    cluster.refuses(&[1], "feature other.version at level 1");
+    cluster.refuses(&[2], "none of the directories contains Kafka's metadata");
     fs::write(cluster.dir(2).join("meta.properties"), "version=1\ncluster.id=d\nnode.id=2\n").unwrap();
-    cluster.refuses(&[1, 2], "are of different clusters");
+    cluster.refuses(&[1, 2], "belong to different clusters");
     let mut unknown = BatchBuilder::new(0);
     unknown.push(0, None, Some(&[1, 99, 0, 0]), &[]);
     cluster.write(1, METADATA_LOG, (4, ".log"), &[stamp(unknown.build(), 4, 1, Timestamps::Keep)]);
-    cluster.refuses(&[1], "offset 4: a record of type 99");
+    cluster.refuses(&[1], "offset 4: record type 99");
 }
 
 #[test]
@@ -404,7 +407,7 @@ fn a_topic_that_a_mirror_still_copies_is_not_exported() {
         let (name, value) = ("mirror.topic.orders".into(), Some(format!(r#"{{"id":{id}}}"#)));
         image.replay(&[MetadataRecord::Config { kind: ResourceKind::Broker, name, key: "value".into(), value }])
     };
-    assert!(refuse_mirroring(&with_note_of(ORDERS.0)).unwrap_err().contains("still copies orders"));
+    assert!(refuse_mirroring(&with_note_of(ORDERS.0)).unwrap_err().contains("still replicating orders"));
     assert_eq!(refuse_mirroring(&with_note_of(7)), Ok(()));
 }
 
@@ -415,7 +418,7 @@ fn only_an_unfinished_target_is_written_again() {
     let import = |targets: &[&str]| cluster.transfer(vec![cluster.dir(1)], targets, true).map(|report| report.bytes);
     let bytes = import(&["ottla", "second"]).unwrap();
     assert!(import(&["ottla", "second"]).unwrap_err().contains("is not empty"));
-    assert!(import(&["kafka-1/inside"]).unwrap_err().contains("inside each other"));
+    assert!(import(&["kafka-1/inside"]).unwrap_err().contains("overlaps the source directory"));
     // A kill between the removal of the two marks.
     fs::write(cluster.path("ottla").join(UNFINISHED_IMPORT), "").unwrap();
     assert!(import(&["ottla", "second"]).unwrap_err().contains("second is not empty"));

@@ -49,7 +49,9 @@ pub(super) fn read_znodes(folders: &[PathBuf], notes: &mut Vec<String>) -> Resul
     }
     let logs = files(folders, "log.")?;
     if logs.is_empty() {
-        return Err(format!("ZooKeeper's {FOLDER} has no transaction log (log.*). Name its dataLogDir, too"));
+        return Err(format!(
+            "ZooKeeper's {FOLDER} directory has no transaction log (log.*). Also specify its dataLogDir"
+        ));
     }
     for (_, path) in &logs[logs.partition_point(|(first, _)| *first <= last + 1).saturating_sub(1)..] {
         let file = fs::read(path).map_err(at(path))?;
@@ -59,7 +61,7 @@ pub(super) fn read_znodes(folders: &[PathBuf], notes: &mut Vec<String>) -> Resul
         }
         // ZooKeeper fills its logs with zeros in advance.
         if rest.0.iter().any(|byte| *byte != 0) {
-            notes.push(format!("{}: a torn tail behind transaction {last:#x} is left out", path.display()));
+            notes.push(format!("{}: skipped an incomplete write after transaction {last:#x}", path.display()));
         }
     }
     Ok(znodes)
@@ -75,7 +77,10 @@ fn files(folders: &[PathBuf], prefix: &str) -> Result<Vec<(i64, PathBuf)>, Strin
             let Some(zxid) = digits.and_then(|digits| i64::from_str_radix(digits, 16).ok()) else { continue };
             if let Some((_, other)) = files.first().filter(|(_, other)| !other.starts_with(folder)) {
                 let (other, path) = (other.display(), path.display());
-                return Err(format!("{other} and {path} are of two ZooKeeper servers. Name one that ran to the end"));
+                return Err(format!(
+                    "{other} and {path} belong to different ZooKeeper servers. Specify only one server, which must \
+                     have run until the cluster was shut down"
+                ));
             }
             files.push((zxid, path));
         }
@@ -108,15 +113,15 @@ fn snapshot(file: &[u8]) -> Option<Znodes> {
 
 /// Applies an entry of a log unless it is of the transaction `last` or an earlier one. Returns the last one now.
 fn replay(znodes: &mut Znodes, last: i64, mut entry: Jute<'_>) -> Result<i64, String> {
-    let (zxid, kind) = entry.transaction_head().ok_or("a transaction is malformed")?;
+    let (zxid, kind) = entry.transaction_head().ok_or("malformed transaction")?;
     if zxid <= last {
         return Ok(last);
     }
     // The upper half is the epoch of the leader, and the lower one counts from 1 in each.
     if zxid != last + 1 && zxid as u32 != 1 {
         return Err(format!(
-            "the transactions between {last:#x} and {zxid:#x} are missing. Name both dataDir and dataLogDir, or those \
-             of another ZooKeeper server. Compressed snapshots are not read"
+            "the transactions between {last:#x} and {zxid:#x} are missing. Specify both dataDir and dataLogDir, or use \
+             those of another ZooKeeper server. Compressed snapshots are not supported"
         ));
     }
     apply(znodes, kind, entry).map(|()| zxid).ok_or_else(|| format!("transaction {zxid:#x} is malformed"))

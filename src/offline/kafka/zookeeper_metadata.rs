@@ -44,14 +44,21 @@ pub(super) fn metadata_in(
     let path = znodes.iter().find_map(|(path, data)| {
         path.strip_suffix("/cluster/id").filter(|_| json(data).is_some_and(|it| it["id"] == cluster_id))
     });
-    let path = path.ok_or_else(|| format!("ZooKeeper has no cluster {cluster_id}. Name the dataDir of Kafka's own"))?;
+    let path = path.ok_or_else(|| {
+        format!(
+            "cluster {cluster_id} was not found in ZooKeeper. Specify the dataDir of the ZooKeeper server that this \
+             Kafka cluster uses"
+        )
+    })?;
     let records = vec![
         MetadataRecord::ClusterId { id: ClusterId::new(cluster_id) },
         MetadataRecord::FeatureLevel { name: METADATA_VERSION.into(), level: LAST_WITH_ZOOKEEPER },
     ];
     let mut chroot = Chroot { env, znodes, path, records, notes };
     if chroot.data("/migration").is_some() {
-        return Err("the cluster is migrating from ZooKeeper to KRaft. Finish the migration, or revert it".into());
+        return Err(
+            "the cluster is migrating from ZooKeeper to KRaft. Complete or roll back that migration first".into()
+        );
     }
     for (name, data) in znodes.range(format!("{path}/")..format!("{path}0")) {
         let steps: Vec<&str> = name[path.len() + 1..].split('/').collect();
@@ -68,7 +75,7 @@ impl Chroot<'_> {
             // A znode without data only holds others.
             _ if data.is_empty() => {}
             ["brokers", "topics", name] if self.has_topic(name) => self.topic(name, &json(data)?)?,
-            ["brokers", "topics", name] => self.notes.push(format!("topic {name} is left out: Kafka was deleting it")),
+            ["brokers", "topics", name] => self.notes.push(format!("skipped topic {name}: Kafka was deleting it")),
             ["config", "topics", name] if self.has_topic(name) => self.settings(ResourceKind::Topic, name, data)?,
             ["config", "brokers", DEFAULT] => self.settings(ResourceKind::Broker, "", data)?,
             ["config", "brokers", id] => self.settings(ResourceKind::Broker, id, data)?,
@@ -84,7 +91,7 @@ impl Chroot<'_> {
                 let last: i64 = json(data)?["block_end"].as_str()?.parse().ok()?;
                 self.records.push(MetadataRecord::ProducerIds { next: last.checked_add(1)? });
             }
-            ["delegation_token", "tokens", id] => self.notes.push(format!("the delegation token {id} is left out")),
+            ["delegation_token", "tokens", id] => self.notes.push(format!("skipped delegation token {id}")),
             _ => {}
         }
         Some(())
@@ -118,8 +125,7 @@ impl Chroot<'_> {
         for (key, value) in settings_in(data)? {
             if value.contains("encryptedPassword:") {
                 self.notes.push(format!(
-                    "the setting {key} of broker {name} is left out, because it is encrypted. Put it into \
-                     server.properties"
+                    "skipped setting {key} of broker {name} because it is encrypted. Add it to server.properties"
                 ));
             } else {
                 self.records.push(MetadataRecord::Config { kind, name: name.to_owned(), key, value: Some(value) });

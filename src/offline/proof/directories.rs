@@ -29,7 +29,8 @@ use ottla_storage::state::LogState;
 
 /// The partitions in which an envelope of another topic of the same name is tried; their number is not recorded.
 const NAMESAKE_PARTITIONS_MAX: usize = 10_000;
-const NAME_REMEDY: &str = "Also name a controller's directory or backup of the same age, which has the names";
+const NAME_REMEDY: &str =
+    "Also specify a controller's directory or a backup of the same age, which contains the topic names";
 
 /// The base offset and the CRC of a stored batch.
 type BatchMark = (Offset, u32);
@@ -65,10 +66,13 @@ pub fn prove_directories(
     for (path, ring) in paths.iter().zip(rings) {
         let _lock = directory::lock(path)?;
         if let Some(other) = Identity::read(path)?.filter(|identity| identity.cluster_id != claim.cluster_id) {
-            return Err(at(path)(format!("is of cluster {}, the receipt of {}", other.cluster_id, claim.cluster_id)));
+            return Err(at(path)(format!(
+                "belongs to cluster {}, but the receipt is for cluster {}",
+                other.cluster_id, claim.cluster_id
+            )));
         }
         let kept = claim.destroyed_keys.iter().filter(|id| ring.as_ref().is_some_and(|ring| ring.key(**id).is_ok()));
-        proof.findings.extend(kept.map(|id| at(path)(format!("its key ring still has the key {id:016x}"))));
+        proof.findings.extend(kept.map(|id| at(path)(format!("the key ring still contains key {id:016x}"))));
         if path.join("records").is_dir() {
             let search = DirectorySearch::open(claim, &names, path, ring.as_ref()).map_err(at(path))?;
             let live = search.search_logs(&mut proof, &mut unnamed).map_err(at(path))?;
@@ -95,7 +99,7 @@ impl<'a> DirectorySearch<'a> {
         });
         scanned.map_err(|failure| failure.0)?;
         if !is_sound || findings.iter().any(|finding| finding.severity == Severity::Damage) {
-            return Err("is damaged: see ottla verify without --receipt".into());
+            return Err("corrupt data: run ottla verify without --receipt".into());
         }
         Ok(DirectorySearch { claim, names, path, ring, frozen, logs })
     }
@@ -121,7 +125,7 @@ impl<'a> DirectorySearch<'a> {
                 }
                 TopicRelation::Earlier | TopicRelation::Later => {
                     let records = self.search_log(number, id, &mut live, proof)?;
-                    proof.note(format_args!("{place} of another topic with the same name (id {})", id.topic), records);
+                    proof.note(format_args!("{place} of another topic with the same name (ID {})", id.topic), records);
                 }
             }
         }
@@ -149,7 +153,7 @@ impl<'a> DirectorySearch<'a> {
             }
             Ok(())
         })
-        .map_err(|why| format!("partition {} of topic id {}: {why}", id.partition, id.topic))?;
+        .map_err(|why| format!("partition {} of topic ID {}: {why}", id.partition, id.topic))?;
         proof.places += 1;
         Ok(records)
     }
@@ -175,7 +179,7 @@ impl<'a> DirectorySearch<'a> {
             for (mark, count) in suspects {
                 records += if self.is_in_a_log(mark)? { 0 } else { count };
             }
-            proof.note(format_args!("{}: bytes that no log has", file.display()), records);
+            proof.note(format_args!("{}: data outside any log", file.display()), records);
         }
         Ok(())
     }
@@ -222,10 +226,10 @@ impl<'a> DirectorySearch<'a> {
         let mut outcome = Ok(());
         let range = (keys::batch(number, offsets.start), keys::batch(number, offsets.end));
         let scanned = self.frozen.scan(Family::Batches, range, &mut |row| {
-            let stored = row.batch().ok_or("a row is malformed".to_owned()).and_then(|it| self.frozen.read(it));
+            let stored = row.batch().ok_or("malformed row".to_owned()).and_then(|it| self.frozen.read(it));
             outcome = stored.and_then(|stored| match BatchHeader::parse(&stored) {
                 Ok(header) if ottla_records::crc_matches(&stored) => visit(&header, stored),
-                _ => Err("a batch is damaged: see ottla verify without --receipt".into()),
+                _ => Err("corrupt batch: run ottla verify without --receipt".into()),
             });
             outcome.is_ok()
         });

@@ -53,10 +53,10 @@ impl ErasureClaim {
     /// The error says why the order of a receipt cannot be proved.
     pub fn new(cluster_id: &str, order: &OrderFacts) -> Result<ErasureClaim, String> {
         if order.keys == 0 {
-            return Err(format!("order {} erases no records", order.id));
+            return Err(format!("job {} does not erase any records", order.id));
         }
         if order.hashes.is_empty() {
-            return Err("it lacks the hashes of the keys. Get it again as a user with Delete on the topic".into());
+            return Err("the receipt has no key hashes. Download it again as a user with Delete on the topic".into());
         }
         let read = || {
             let mut hashes: Vec<u128> = order.hashes.iter().map(|hash| from_hex(hash)).collect::<Option<_>>()?;
@@ -82,7 +82,7 @@ impl ErasureClaim {
                 destroyed_keys: work.flat_map(|work| work.keys_destroyed.iter().copied()).collect(),
             })
         };
-        read().ok_or_else(|| "it is damaged: its topic, salt, hashes or ends cannot be read".into())
+        read().ok_or_else(|| "the receipt is corrupt: cannot read its topic, salt, hashes or end offsets".into())
     }
 
     /// What the order removes from a partition.
@@ -115,8 +115,8 @@ impl ErasureClaim {
         match unnamed.first().filter(|_| proof.findings.is_empty()) {
             None => Ok(proof),
             Some(id) => Err(format!(
-                "NOT PROVED: the topic with id {id} has records with erased keys. Its name is unknown, so it may be an \
-                 earlier topic {}. {remedy}",
+                "NOT PROVED: the topic with ID {id} has records with erased keys. Its name is unknown, so it may be an \
+                 earlier topic named {}. {remedy}",
                 printable(&self.topic_name)
             )),
         }
@@ -127,7 +127,7 @@ impl Proof {
     /// Notes a place in which there are so many erased `records`.
     fn note(&mut self, place: impl std::fmt::Display, records: u64) {
         if records > 0 {
-            self.findings.push(format!("{place}: {} can be read", counted(records, "erased record")));
+            self.findings.push(format!("{place}: {} still readable", counted(records, "erased record")));
         }
     }
 }

@@ -19,8 +19,8 @@ use ottla_tier_format::{Packs, TierError};
 use ottla_tier_store::{Bucket, BucketError};
 
 const TABLES_AT_ONCE: usize = 32;
-const NAME_REMEDY: &str = "Verify again after the next restore point if the topic is new, or after its objects are \
-                           reclaimed if it was deleted";
+const NAME_REMEDY: &str = "If the topic is new, verify again after the next restore point; if it was deleted, verify \
+                           again after its objects are reclaimed";
 
 /// The search of one cluster's packs.
 struct PackProof<'a> {
@@ -45,14 +45,14 @@ pub async fn prove_tier(
     let packs = Packs::new(env, bucket.read_only().below(&claim.cluster_id), root);
     let failed = |error: TierError| format!("{bucket}: {error}");
     if packs.owner().await.map_err(failed)?.0 == 0 {
-        return Err(format!("ottla.tier.url: {bucket} has nothing of cluster {}", claim.cluster_id));
+        return Err(format!("ottla.tier.url: {bucket} has no data for cluster {}", claim.cluster_id));
     }
     let (keys, mut objects) = (packs.keys().list().await.map_err(failed)?, Vec::new());
     if let Some((_, name)) = packs.visit_all(&mut |id, bytes| objects.push((id, bytes))).await.map_err(failed)? {
-        return Err(format!("{bucket}: packs/{name} cannot be searched: it is no pack"));
+        return Err(format!("{bucket}: cannot search packs/{name}: not a pack"));
     }
     let kept = claim.destroyed_keys.iter().filter(|id| keys.contains(id));
-    let findings = kept.map(|id| format!("{bucket} still has the key {id:016x}")).collect();
+    let findings = kept.map(|id| format!("{bucket} still contains key {id:016x}")).collect();
     let (names, proof) = (topic_names(claim, &packs).await.map_err(failed)?, Proof { findings, ..Proof::default() });
     let mut search = PackProof { claim, packs: &packs, names, proof, unnamed: BTreeSet::new() };
     total_bytes.fetch_add(objects.iter().map(|(.., bytes)| bytes).sum(), Ordering::Relaxed);
@@ -69,7 +69,7 @@ pub async fn prove_tier(
                 Ok(records) => search.proof.note(format_args!("packs/{name}"), records),
                 // A running cluster has deleted it since the listing.
                 Err(TierError::Missing(_)) => {}
-                Err(error) => return Err(format!("{bucket}: packs/{name} cannot be searched: {error}")),
+                Err(error) => return Err(format!("{bucket}: cannot search packs/{name}: {error}")),
             }
             search.proof.places += 1;
             done_bytes.fetch_add(bytes, Ordering::Relaxed);

@@ -120,24 +120,30 @@ pub fn grants_of<'a>(acls: impl IntoIterator<Item = &'a Acl>) -> Vec<AclGrant> {
 pub fn check_new_acl(acl: &Acl) -> Result<(), String> {
     let Acl { pattern, rule: AclRule { principal, operation, .. } } = acl;
     let Some((kind, _)) = principal.split_once(':').filter(|(kind, name)| !kind.is_empty() && !name.is_empty()) else {
-        return Err(format!("The principal '{principal}' is not of the form User:name, Role:name or Group:name"));
+        return Err(format!("Invalid principal '{principal}': expected User:name, Role:name or Group:name"));
     };
     let known = [USER, GROUP, ROLE, REDPANDA_ROLE, MEMBERS].into_iter().find(|known| known.eq_ignore_ascii_case(kind));
     if let Some(known) = known.filter(|known| *known != kind) {
-        return Err(format!("The principal '{principal}' would match no client: its type is spelt {known}"));
+        return Err(format!(
+            "Principal '{principal}' would not match any client: the type is case-sensitive and must be {known}"
+        ));
     }
     let (word, possible) = (resource_word(pattern.resource_type), pattern.resource_type.operations());
     if *operation != Operation::All && !possible.contains(operation) {
         let possible: Vec<String> = possible.iter().map(|operation| operation_word(*operation)).collect();
         let operation = operation_word(*operation);
-        return Err(format!("A {word} has no operation {operation}, only {} and all", possible.join(", ")));
+        return Err(format!(
+            "Operation {operation} does not apply to a {word}: expected {} or all",
+            possible.join(", ")
+        ));
     }
     let is_every = pattern.pattern_type == PatternType::Literal && pattern.name == WILDCARD;
     match pattern.name.as_str() {
-        "" => Err(format!("The name of the {word} is empty. * stands for all")),
-        name if name.ends_with(WILDCARD) && !is_every => {
-            Err(format!("The * in '{name}' would be taken literally. Give a prefix without it, or the name * for all"))
-        }
+        "" => Err(format!("The {word} name is empty. Use * to match all names")),
+        name if name.ends_with(WILDCARD) && !is_every => Err(format!(
+            "The * in '{name}' would be matched literally. Specify a prefix without *, or use * alone to match all \
+             names"
+        )),
         _ => check_acl(acl),
     }
 }
@@ -147,7 +153,7 @@ pub fn parse_host(text: &str) -> Result<String, String> {
     match text.parse() {
         Ok(address) => Ok(java_address(address)),
         Err(_) if text == WILDCARD || text.contains('/') && is_host(text) => Ok(text.to_owned()),
-        Err(_) => Err(format!("The host '{text}' is neither an IP address, a range such as 10.0.0.0/8, nor *")),
+        Err(_) => Err(format!("Invalid host '{text}': expected an IP address, a CIDR range such as 10.0.0.0/8, or *")),
     }
 }
 
@@ -157,7 +163,7 @@ pub fn parse_operation(text: &str) -> Result<Operation, String> {
     let mut all = Operation::ALL_VALUES.iter().copied();
     let words: Vec<String> = all.clone().map(operation_word).collect();
     all.find(|operation| letters(operation.name()) == letters(text))
-        .ok_or_else(|| format!("there is no such operation, only {}", words.join(", ")))
+        .ok_or_else(|| format!("unknown operation: expected one of {}", words.join(", ")))
 }
 
 /// `describe-configs`.
@@ -170,14 +176,14 @@ pub fn resource_word(resource_type: ResourceType) -> String {
     resource_type.name().to_ascii_lowercase().replace('_', " ")
 }
 
-/// `topic orders`, `topics that begin with sales-`, `all topics`, `the cluster`.
+/// `topic orders`, `topics with prefix sales-`, `all topics`, `the cluster`.
 pub fn resource_phrase(ResourcePattern { resource_type, pattern_type, name }: &ResourcePattern) -> String {
     let word = resource_word(*resource_type);
     match pattern_type {
         _ if *resource_type == ResourceType::Cluster => "the cluster".into(),
         PatternType::Literal if name == WILDCARD => format!("all {word}s"),
         PatternType::Literal => format!("{word} {name}"),
-        PatternType::Prefixed => format!("{word}s that begin with {name}"),
+        PatternType::Prefixed => format!("{word}s with prefix {name}"),
     }
 }
 
@@ -193,10 +199,10 @@ mod tests {
         };
         let (read, literal, prefixed) = (Operation::Read, PatternType::Literal, PatternType::Prefixed);
         assert_eq!(why("User:CN=a,O=b", read, literal, "*") + &why("Robot:a", Operation::All, prefixed, "a"), "");
-        assert!(why("alice", read, literal, "a").contains("not of the form"));
-        assert!(why("user:alice", read, literal, "a").contains("spelt User"));
+        assert!(why("alice", read, literal, "a").contains("Invalid principal"));
+        assert!(why("user:alice", read, literal, "a").contains("must be User"));
         assert!(why("Group:*", read, literal, "a").contains("Only User:*"));
-        assert!(why("User:a", Operation::CreateTokens, literal, "a").contains("no operation create-tokens"));
+        assert!(why("User:a", Operation::CreateTokens, literal, "a").contains("create-tokens does not apply"));
         assert!(why("User:a", read, literal, "a*").contains("literally"));
         assert!(why("User:a", read, prefixed, "*").contains("literally"));
     }

@@ -24,13 +24,15 @@ impl From<ClientError> for AccessError {
 impl From<AccessError> for String {
     fn from(error: AccessError) -> String {
         match error {
-            AccessError::NoAuthorizer => "This cluster has no authorizer, so it has no ACLs or roles and allows every \
-                client everything. To change that, set super.users and \
-                authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on every node"
-                .into(),
+            AccessError::NoAuthorizer => {
+                "This cluster has no authorizer, so it has no ACLs or roles and allows all requests. To enable \
+                 authorization, set super.users and \
+                 authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer on every node"
+                    .into()
+            }
             AccessError::NotFound(why) | AccessError::Invalid(why) => why,
             AccessError::Client(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
-                format!("{}. Listing needs Describe on the cluster, and a change needs Alter", String::from(error))
+                format!("{}. Listing requires Describe on the cluster, and changes require Alter", String::from(error))
             }
             AccessError::Client(error) => error.into(),
         }

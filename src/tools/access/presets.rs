@@ -44,7 +44,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "reader",
         aliases: &["consumer", "DeveloperRead"],
-        summary: "Consumes from its topics in its groups, resets their offsets, and reads the topics' schemas",
+        summary: "Consumes from its topics with its groups, resets group offsets, and reads the topics' schemas",
         needs: &[ResourceType::Topic, ResourceType::Group],
         topics: &[Read, Describe, DescribeConfigs],
         groups: &[Read, Describe, DescribeConfigs],
@@ -54,7 +54,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "writer",
         aliases: &["producer", "DeveloperWrite"],
-        summary: "Produces to its topics, also in transactions, and registers their schemas",
+        summary: "Produces to its topics, with or without transactions, and registers their schemas",
         needs: &[ResourceType::Topic],
         topics: &[Write, Describe, DescribeConfigs],
         groups: &[],
@@ -64,7 +64,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "manager",
         aliases: &["DeveloperManage"],
-        summary: "Creates, changes and deletes its topics and groups, and reads no records",
+        summary: "Creates, alters and deletes its topics and groups. Cannot read records",
         needs: &[ResourceType::Topic],
         topics: MANAGE_TOPICS,
         groups: MANAGE_GROUPS,
@@ -74,7 +74,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "owner",
         aliases: &["developer", "ResourceOwner"],
-        summary: "Does everything with its resources. Runs Kafka Streams if the application.id has the prefix",
+        summary: "Has full access to its resources. Can run Kafka Streams if application.id has the prefix",
         needs: &[ResourceType::Topic],
         topics: &[All],
         groups: &[All],
@@ -84,7 +84,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "viewer",
         aliases: &["auditor"],
-        summary: "Sees the whole cluster with its settings, lag and ACLs. Reads no records, and changes nothing",
+        summary: "Views the whole cluster, including settings, lag and ACLs. Cannot read records or make changes",
         needs: &[],
         topics: SEE,
         groups: SEE,
@@ -94,7 +94,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "operator",
         aliases: &["ClusterAdmin"],
-        summary: "Manages all topics, groups, brokers and quotas. The right to move partitions also changes ACLs",
+        summary: "Manages all topics, groups, brokers and quotas. Can also change ACLs, as reassignment needs Alter",
         needs: &[],
         topics: MANAGE_TOPICS,
         groups: MANAGE_GROUPS,
@@ -104,7 +104,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "security-admin",
         aliases: &["UserAdmin"],
-        summary: "Manages users, roles and ACLs, and so can give itself every right",
+        summary: "Manages users, roles and ACLs, and can therefore grant itself any permission",
         needs: &[],
         topics: &[Describe],
         groups: &[Describe],
@@ -114,7 +114,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "admin",
         aliases: &["SystemAdmin"],
-        summary: "Does everything, but act as a node or manage the delegation tokens of others",
+        summary: "Has full access, but cannot act as a node or manage other users' delegation tokens",
         needs: &[],
         topics: &[All],
         groups: &[All],
@@ -128,7 +128,7 @@ impl RolePreset {
     pub fn named(name: &str) -> Result<&'static RolePreset, String> {
         PRESETS.iter().find(|preset| preset.name == name || preset.aliases.contains(&name)).ok_or_else(|| {
             let names: Vec<&str> = PRESETS.iter().map(|preset| preset.name).collect();
-            format!("There is no preset '{name}', only {}", names.join(", "))
+            format!("Unknown preset '{name}': expected one of {}", names.join(", "))
         })
     }
 
@@ -152,16 +152,20 @@ impl RolePreset {
         check_role_name(role)?;
         let (preset, principal) = (self.name, format!("{ROLE}:{role}"));
         if self.is_cluster_wide() && !(scope.prefixes.is_empty() && scope.names.is_empty()) {
-            return Err(format!("The preset {preset} is for the whole cluster, and takes no prefix and no names"));
+            return Err(format!(
+                "The {preset} preset applies to the whole cluster and does not accept prefixes or resource names"
+            ));
         }
         let mut acls = BTreeSet::new();
         for (resource_type, operations) in self.rights() {
             let (patterns, word) = (self.patterns(resource_type, scope), resource_word(resource_type));
             if patterns.is_empty() && self.needs.contains(&resource_type) {
-                return Err(format!("The preset {preset} needs a prefix, or the name of a {word} (* for all)"));
+                return Err(format!("The {preset} preset requires a prefix or a {word} name (* for all)"));
             }
             if operations.is_empty() && scope.names.iter().any(|(named, _)| *named == resource_type) {
-                return Err(format!("The preset {preset} has no rights on a {word}, so it takes none"));
+                return Err(format!(
+                    "The {preset} preset grants no {word} permissions, so it does not accept a {word} name"
+                ));
             }
             for pattern in &patterns {
                 acls.extend(operations.iter().map(|operation| allowing(&principal, *operation, pattern)));
@@ -212,10 +216,10 @@ mod tests {
     fn a_scope_that_does_not_fit_is_refused() {
         let (topic, group) = ((ResourceType::Topic, "t"), (ResourceType::Group, "g"));
         assert_eq!(acls("DeveloperRead", &[], &[topic, group]).unwrap().len(), 6);
-        assert!(acls("reader", &[], &[topic]).unwrap_err().contains("name of a group"));
-        assert!(acls("writer", &[], &[topic, group]).unwrap_err().contains("no rights on a group"));
+        assert!(acls("reader", &[], &[topic]).unwrap_err().contains("or a group name"));
+        assert!(acls("writer", &[], &[topic, group]).unwrap_err().contains("no group permissions"));
         assert!(acls("admin", &["p-"], &[]).unwrap_err().contains("whole cluster"));
         assert!(acls("owner", &[""], &[]).is_err() && acls("owner", &["p*"], &[]).is_err());
-        assert!(acls("Operator", &[], &[]).unwrap_err().contains("no preset"));
+        assert!(acls("Operator", &[], &[]).unwrap_err().contains("Unknown preset"));
     }
 }

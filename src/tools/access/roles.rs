@@ -14,7 +14,7 @@ use ottla_security::acl::Acl;
 use ottla_security::groups_claim::GROUPS_CLAIM;
 use ottla_security::roles::{GROUP, MEMBERS, RoleMembership, USER, role_of};
 
-const NO_ROLES: &str = "The broker is Kafka or an older release of Ottla, in which roles have no effect";
+const NO_ROLES: &str = "Roles have no effect on this broker: it runs Kafka or an earlier version of Ottla";
 
 /// The ACLs of a cluster, and the roles that they make.
 #[derive(Debug)]
@@ -53,7 +53,7 @@ impl ClusterAccess {
     }
 
     pub fn role(&self, name: &str) -> Result<&RoleDescription, AccessError> {
-        self.roles.get(name).ok_or_else(|| AccessError::NotFound(format!("There is no role '{name}'")))
+        self.roles.get(name).ok_or_else(|| AccessError::NotFound(format!("Role '{name}' does not exist")))
     }
 
     /// Why roles may not do what they seem to say: sentences without their full stop.
@@ -62,11 +62,11 @@ impl ClusterAccess {
         let is_group = |principal: &String| principal.split_once(':').is_some_and(|(kind, _)| kind == GROUP);
         let has_groups = self.roles.values().flat_map(|role| &role.members).any(is_group);
         let dormant = format!(
-            "An older release has stored {} without effect. To make one count, check the role's rights, and assign \
-             the member again",
+            "Found {} stored by an earlier version and not in effect. To activate one, review the role's permissions \
+             and assign the member again",
             counted(facts.dormant_count, "membership")
         );
-        let unread = format!("A group is a member of a role, and no client has groups until {GROUPS_CLAIM} is set");
+        let unread = format!("A role has a group as a member, but clients have no groups until {GROUPS_CLAIM} is set");
         let warnings = [(facts.dormant_count > 0, dormant), (has_groups && !facts.reads_groups, unread)];
         warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, sentence)| sentence).collect()
     }
@@ -74,8 +74,8 @@ impl ClusterAccess {
     /// What an administrator must know before a role is created, where new ACLs can take rights from other clients.
     pub fn closing_warning(&self) -> Option<&'static str> {
         self.facts.as_ref()?.allows_without_acl.then_some(
-            "allow.everyone.if.no.acl.found is set, so the role's ACLs close its resources to every client that no ACL \
-             allows",
+            "allow.everyone.if.no.acl.found is set, so once the role has ACLs on a resource, clients without a \
+             matching ACL lose access to it",
         )
     }
 
@@ -89,8 +89,9 @@ impl ClusterAccess {
     ) -> Result<(), AccessError> {
         self.check_support()?;
         if !is_extended && self.roles.get(name).is_some_and(|role| !role.acls.iter().eq(acls)) {
-            let why =
-                format!("The role '{name}' exists with other rights or members. Extend it, or choose another name");
+            let why = format!(
+                "Role '{name}' already exists with different permissions or members. Extend it or choose another name"
+            );
             return Err(AccessError::Invalid(why));
         }
         add_acls(client, &Vec::from_iter(acls.iter().cloned())).await
@@ -114,8 +115,8 @@ impl ClusterAccess {
                 || async { Ok(client.ask(Destination::Any, &inquiry).await?.roles.iter().any(|it| it == role)) };
             if !becomes_visible(client, counts).await {
                 return Err(AccessError::Invalid(format!(
-                    "The membership of {member} is stored, and does not count yet. If the active controller runs an \
-                     older release, assign it again after the upgrade"
+                    "The membership of {member} is stored but not yet in effect. If the active controller runs an \
+                     earlier version, assign the member again after the upgrade"
                 )));
             }
         }
@@ -126,7 +127,7 @@ impl ClusterAccess {
     pub async fn unassign(&self, client: &KafkaClient, role: &str, members: &[String]) -> Result<(), AccessError> {
         let described = self.role(role)?;
         if let Some(stranger) = members.iter().find(|member| !described.lists(member)) {
-            return Err(AccessError::NotFound(format!("{stranger} is no member of the role '{role}'")));
+            return Err(AccessError::NotFound(format!("{stranger} is not a member of role '{role}'")));
         }
         remove_acls(client, &membership_acls(role, members)?).await.map(drop)
     }
@@ -187,7 +188,7 @@ mod tests {
         let role = access.role("a").unwrap();
         assert_eq!((role.members.join(" "), role.dormant.join(" ")), ("User:new".into(), "Group:old".into()));
         assert_eq!((access.roles.len(), role.acls.len()), (1, 2));
-        assert!(matches!(&access.warnings()[..], [only] if only.contains("1 membership without effect")));
+        assert!(matches!(&access.warnings()[..], [only] if only.contains("1 membership stored by an earlier")));
         assert_eq!(roles_in(&acls, None)["a"].dormant.len(), 2, "in Kafka none counts");
     }
 }

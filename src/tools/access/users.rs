@@ -93,7 +93,7 @@ pub async fn set_password(
 ) -> Result<bool, AccessError> {
     let invalid = |why: String| Err(AccessError::Invalid(why));
     if name.is_empty() || name == WILDCARD {
-        return invalid(format!("A user cannot be called '{name}'"));
+        return invalid(format!("Invalid user name '{name}'"));
     }
     if password.0.is_empty() {
         return invalid("The password is empty".into());
@@ -102,11 +102,11 @@ pub async fn set_password(
     let is_new = wanted.is_empty();
     if is_new {
         if let Some(bare) = user_named_by(name) {
-            return invalid(format!("'{name}' is a principal. The name of that user is '{bare}'"));
+            return invalid(format!("'{name}' is a principal, not a user name. Use '{bare}'"));
         }
         wanted = vec![(ScramMechanism::Sha256, ITERATIONS_MIN), (ScramMechanism::Sha512, ITERATIONS_MIN)];
     } else if must_be_new {
-        return invalid(format!("The user '{name}' exists already"));
+        return invalid(format!("User '{name}' already exists"));
     }
     // A request may name a user only once.
     for &(mechanism, iterations) in &wanted {
@@ -121,7 +121,7 @@ pub async fn set_password(
 pub async fn delete_user(client: &KafkaClient, name: &str, acls: &[Acl]) -> Result<(), AccessError> {
     let credentials = credentials(client, name).await?;
     if credentials.is_empty() && acls.is_empty() {
-        return Err(AccessError::NotFound(format!("There is no user '{name}' with a password of SCRAM")));
+        return Err(AccessError::NotFound(format!("SCRAM user '{name}' does not exist")));
     }
     for (mechanism, _) in credentials {
         client.alter_users(&[UserChange::Delete { user: name.to_owned(), mechanism }]).await?;

@@ -53,15 +53,16 @@ impl Leavers {
         if leavers.voters.len() == voters.len() {
             let last = named("node", &leavers.voters);
             return Err(BalancingError::Invalid(format!(
-                "Without {last} the quorum would have no voter, so nothing was changed. Add another controller first"
+                "Removing {last} would leave the quorum without voters, so nothing was changed. Add another controller \
+                 first"
             )));
         }
         match leavers.voters.iter().find(|id| !quorum.directories.contains_key(id)) {
             None => Ok(leavers),
             Some(id) => Err(BalancingError::Invalid(format!(
-                "Node {id} is a voter of a static quorum (controller.quorum.voters) and cannot be removed, so nothing \
-                 was changed. Drain it without removing it, or follow \"Static quorum made dynamic\" in \
-                 docs/operate/operations.md"
+                "Node {id} is a voter in a static quorum (controller.quorum.voters) and cannot be removed, so nothing \
+                 was changed. Drain it without removing it, or convert to a dynamic quorum (see \
+                 docs/operate/operations.md)"
             ))),
         }
     }
@@ -132,8 +133,8 @@ mod tests {
     fn a_removal_takes_what_is_left_of_each_node_and_spares_the_quorum() {
         assert_eq!(removal(&[9, 7, 2], true), Ok(Leavers { brokers: vec![2], voters: vec![9], absent: vec![7] }));
         assert_eq!(removal(&[2], false), Ok(Leavers { brokers: vec![2], ..Leavers::default() }));
-        assert!(removal(&[2, 1], false).unwrap_err().starts_with("Node 1 is a voter of a static quorum"));
-        assert!(removal(&[9, 1], true).unwrap_err().starts_with("Without nodes 1 and 9 the quorum would have no"));
+        assert!(removal(&[2, 1], false).unwrap_err().starts_with("Node 1 is a voter in a static quorum"));
+        assert!(removal(&[9, 1], true).unwrap_err().starts_with("Removing nodes 1 and 9 would leave the quorum"));
     }
 
     #[test]

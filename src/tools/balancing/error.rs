@@ -15,8 +15,8 @@ impl From<ClientError> for BalancingError {
     fn from(error: ClientError) -> BalancingError {
         match error.lacks_facts() {
             true => BalancingError::Invalid(
-                "This cluster cannot drain or balance: its broker or its controller is not Ottla, or runs an older \
-                 release. Upgrade all nodes, or move replicas with kafka-reassign-partitions"
+                "This cluster does not support draining or balancing: the broker or controller is not Ottla, or runs \
+                 an earlier version. Upgrade all nodes, or move replicas with kafka-reassign-partitions"
                     .into(),
             ),
             false => BalancingError::Client(error),
@@ -29,8 +29,8 @@ impl From<BalancingError> for String {
         match error {
             BalancingError::NotFound(why) | BalancingError::Invalid(why) => why,
             BalancingError::Client(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => format!(
-                "{}. A plan needs Describe on the cluster, starting and cancelling need AlterConfigs, and removing a \
-                 node needs Alter",
+                "{}. Planning requires Describe on the cluster, starting and cancelling require AlterConfigs, and \
+                 removing a node requires Alter",
                 String::from(error)
             ),
             BalancingError::Client(error) => error.into(),

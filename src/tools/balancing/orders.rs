@@ -46,9 +46,9 @@ impl BalancingOrders {
     pub fn sentence(&self) -> Option<String> {
         match (self.draining.as_slice(), self.is_running_once) {
             ([], false) => None,
-            ([], true) => Some("A run of balancing is under way".into()),
+            ([], true) => Some("A balancing run is in progress".into()),
             (ids, false) => Some(format!("{} draining", subject(ids))),
-            (ids, true) => Some(format!("{} draining, and a run of balancing is under way", subject(ids))),
+            (ids, true) => Some(format!("{} draining, and a balancing run is in progress", subject(ids))),
         }
     }
 }
@@ -66,8 +66,8 @@ pub async fn plan_run(
     let staying = plan.brokers.iter().filter(|it| it.is_registered && !it.is_draining && !it.is_gone).count();
     if replication_factor > staying {
         return Err(BalancingError::Invalid(format!(
-            "A replication factor of {replication_factor} needs as many brokers, and the cluster has {} to put \
-             replicas on. Start more brokers, or choose a lower factor",
+            "Replication factor {replication_factor} is too high: the cluster has only {} available for replicas. Add \
+             brokers or choose a lower replication factor",
             counted(staying, "broker")
         )));
     }

@@ -21,8 +21,8 @@ pub fn parse_rate(text: &str) -> Result<u64, String> {
         _ => return Err(wrong()),
     };
     match (number.parse::<f64>().map_err(|_| wrong())? * f64::from(unit_bytes)).round() {
-        ..1.0 => Err("at that rate nothing moves: expected at least 1 byte per second".into()),
-        rate if rate >= i64::MAX as f64 => Err("that is more than a setting can hold".into()),
+        ..1.0 => Err("the rate is too low: expected at least 1 byte per second".into()),
+        rate if rate >= i64::MAX as f64 => Err("the rate is too high".into()),
         rate => Ok(rate as u64),
     }
 }

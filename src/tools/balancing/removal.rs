@@ -24,12 +24,12 @@ pub async fn remove_nodes(
             client.retry(|| async { next_voter(&leavers.voters, &client.describe_quorum(Destination::Any).await?) });
         if let Some((id, directory)) = chosen.await? {
             client.remove_voter(BrokerId(id), directory).await?;
-            tell(format!("Node {id} is no voter any more"));
+            tell(format!("Node {id} is no longer a voter"));
         }
     }
     for &id in &leavers.brokers {
         client.unregister_broker(BrokerId(id)).await?;
-        tell(format!("Broker {id} is removed, and its process can be stopped"));
+        tell(format!("Broker {id} was removed and can be shut down"));
     }
     Ok(())
 }
@@ -44,7 +44,7 @@ fn next_voter(leaving: &[i32], quorum: &QuorumDescription) -> Result<Option<(i32
     let silent = Vec::from_iter(staying.iter().filter(|voter| !voter.answers).map(|voter| voter.node));
     if silent.len() * 2 >= staying.len() {
         let (id, silent) = (next.node, named("voter", &silent));
-        let why = format!("Node {id} stays a voter, because the quorum would be lost while {silent} cannot be reached");
+        let why = format!("Cannot remove voter {id}: the quorum would lose its majority with {silent} unreachable");
         return Err(ClientError::Unavailable { code: ErrorCode::BrokerNotAvailable, why });
     }
     Ok(Some((next.node, quorum.directories.get(&next.node).copied().unwrap_or_default())))
@@ -69,7 +69,7 @@ mod tests {
         assert_eq!(next(&[1, 4, 5], &[5]), Ok(Some(5)));
         assert_eq!(next(&[4, 5], &[2]), Ok(Some(4)));
         assert_eq!(next(&[9], &[2, 3]), Ok(None));
-        let refusal = "Node 5 stays a voter, because the quorum would be lost while voters 2 and 3 cannot be reached";
+        let refusal = "Cannot remove voter 5: the quorum would lose its majority with voters 2 and 3 unreachable";
         assert_eq!(next(&[5], &[2, 3]), Err(refusal.into()));
     }
 }

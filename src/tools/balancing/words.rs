@@ -49,23 +49,27 @@ pub fn work_left(report: &BalancingReport) -> String {
         ms => format!(", which takes at least {} at {}/s", time_span(ms), byte_size(report.throttle_bytes_per_second)),
     };
     match (report.partitions_left, report.replicas_left) {
-        (0, _) if report.obstacles.is_empty() => "Nothing has to move".into(),
-        (0, _) => "Nothing can move".into(),
-        (_, 0) => format!("The plan changes {partitions} and copies nothing"),
-        _ => format!("The plan changes {partitions} and copies {replicas} with about {bytes}{time}"),
+        (0, _) if report.obstacles.is_empty() => "No partitions need to be reassigned".into(),
+        (0, _) => "No partitions can be reassigned".into(),
+        (_, 0) => format!("The plan reassigns {partitions} and copies no data"),
+        _ => format!("The plan reassigns {partitions} and copies {replicas} (about {bytes}){time}"),
     }
 }
 
 /// [`work_left`] for one line of a terminal.
 pub fn progress(report: &BalancingReport) -> String {
     let (left, moving) = (counted(report.partitions_left, "partition"), report.under_way.len());
-    let time = Some(least_time_ms(report)).filter(|ms| *ms >= 1000).map(|ms| format!(", {} or more", time_span(ms)));
-    format!("{left} left, {moving} moving, {} to copy{}", byte_size(report.bytes_left), time.unwrap_or_default())
+    let time = Some(least_time_ms(report)).filter(|ms| *ms >= 1000).map(|ms| format!(", at least {}", time_span(ms)));
+    format!(
+        "{left} remaining, {moving} in progress, {} to copy{}",
+        byte_size(report.bytes_left),
+        time.unwrap_or_default()
+    )
 }
 
 /// Why no move starts for now.
 pub fn rest(report: &BalancingReport) -> Option<String> {
-    report.resting.as_ref().map(|why| format!("The controller rests: {why}"))
+    report.resting.as_ref().map(|why| format!("Reassignments are paused: {why}"))
 }
 
 /// Which partitions an obstacle holds.
@@ -77,8 +81,8 @@ pub fn held(obstacle: &Obstacle) -> String {
     };
     let time = if obstacle.is_passing { " for now" } else { "" };
     match obstacle.broker {
-        Some(id) => format!("Broker {id} keeps {partitions}{time}"),
-        None => format!("No replica can be added to {partitions}{time}"),
+        Some(id) => format!("Cannot move {partitions} off broker {id}{time}"),
+        None => format!("Cannot add a replica to {partitions}{time}"),
     }
 }
 
@@ -97,18 +101,18 @@ mod tests {
             let report = BalancingReport { partitions_left, replicas_left, bytes_left, ..BalancingReport::default() };
             work_left(&BalancingReport { throttle_bytes_per_second: 1 << 20, ..report })
         };
-        assert_eq!(plan(0, 0, 0), "Nothing has to move");
-        assert_eq!(plan(1, 0, 0), "The plan changes 1 partition and copies nothing");
-        assert_eq!(plan(2, 1, 10), "The plan changes 2 partitions and copies 1 replica with about 10 B");
-        assert!(plan(2, 2, 90 << 20).ends_with("about 90.0 MiB, which takes at least 1 min 30 s at 1.0 MiB/s"));
+        assert_eq!(plan(0, 0, 0), "No partitions need to be reassigned");
+        assert_eq!(plan(1, 0, 0), "The plan reassigns 1 partition and copies no data");
+        assert_eq!(plan(2, 1, 10), "The plan reassigns 2 partitions and copies 1 replica (about 10 B)");
+        assert!(plan(2, 2, 90 << 20).ends_with("(about 90.0 MiB), which takes at least 1 min 30 s at 1.0 MiB/s"));
     }
 
     #[test]
     fn an_obstacle_names_a_topic_only_if_the_report_does() {
         let racks = Obstacle { broker: Some(4), partitions: 3, text: "Add a broker.".into(), ..Obstacle::default() };
-        assert_eq!(obstacle(&racks), "Broker 4 keeps 3 partitions. Add a broker");
+        assert_eq!(obstacle(&racks), "Cannot move 3 partitions off broker 4. Add a broker");
         let passing = Obstacle { broker: None, example: Some(("t".into(), 0)), is_passing: true, ..racks };
-        assert_eq!(held(&passing), "No replica can be added to t-0 and 2 other partitions for now");
+        assert_eq!(held(&passing), "Cannot add a replica to t-0 and 2 other partitions for now");
     }
 
     #[test]

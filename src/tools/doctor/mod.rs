@@ -19,7 +19,7 @@ pub use report::ProbeReport;
 const CLIENT_ID: &str = "ottla-doctor";
 const TIMEOUT: Duration = Duration::from_secs(15);
 const SECURITY_HINT: &str =
-    "If the listener has TLS or SASL, name a file with its security.protocol: --command-config FILE";
+    "If the listener uses TLS or SASL, set security.protocol in a file and pass it with --command-config FILE";
 
 /// The broker to probe.
 pub struct Target {
@@ -42,7 +42,7 @@ pub async fn probe(connector: &Connector, target: &Target) -> Result<ProbeReport
     // A listener with SASL answers ApiVersions, and closes the connection at any other request.
     let nothing = MetadataRequest::default().with_topics(Some(Vec::new()));
     if let Err(ClientError::NoResponse { .. }) = client.send(Destination::Any, 1..=9, &nothing).await {
-        return Err(format!("{} does not answer Metadata. {SECURITY_HINT}", target.address));
+        return Err(format!("{} did not respond to a Metadata request. {SECURITY_HINT}", target.address));
     }
     let apis = report::compare(&served);
     let (checks, cluster, replicas) = Default::default();
@@ -67,10 +67,10 @@ async fn versions(client: &KafkaClient, address: &Address) -> Result<(Advertised
     let answer = match answer {
         Ok(answer) if answer.error_code != unsupported => answer,
         Err(ClientError::NoResponse { failure: PeerFailed::NotSent(why), .. }) => return Err(why),
-        _ => return Err(format!("{address} does not answer ApiVersions 3 (Kafka 2.4). {SECURITY_HINT}")),
+        _ => return Err(format!("{address} did not respond to ApiVersions v3 (Kafka 2.4 or later). {SECURITY_HINT}")),
     };
     if answer.error_code != 0 {
-        return Err(format!("refuses ApiVersions: error {}", answer.error_code));
+        return Err(format!("ApiVersions request failed with error {}", answer.error_code));
     }
     let served = answer.api_keys.iter().map(|api| (api.api_key, (api.min_version, api.max_version))).collect();
     let mut features = BrokerFeatures::new();

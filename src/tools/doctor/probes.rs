@@ -51,7 +51,7 @@ pub(super) struct Probes<'a> {
 
 fn expect(code: i16, expected: ErrorCode) -> Result<(), String> {
     let (name, wanted) = (ErrorCode::from_code(code), expected.code());
-    if code == wanted { Ok(()) } else { Err(format!("error {code} ({name}) where Kafka says {wanted}")) }
+    if code == wanted { Ok(()) } else { Err(format!("error {code} ({name}), but Kafka returns {wanted}")) }
 }
 
 impl Probes<'_> {
@@ -60,12 +60,12 @@ impl Probes<'_> {
         self.note("Metadata describes the cluster", outcome);
         self.conditions().await;
         let outcome = self.unknown_version(target).await;
-        self.note("ApiVersions of an unknown version is answered in version 0 (KIP-511)", outcome);
+        self.note("ApiVersions with an unknown version gets a v0 response (KIP-511)", outcome);
         let outcome = self.order().await;
-        self.note("Requests on one connection are answered in their order", outcome);
+        self.note("Responses on one connection arrive in request order", outcome);
         let name = format!("ottla-doctor-{}", self.client.env().random_uuid());
         let outcome = self.unknown_topic(&name).await;
-        self.note("A topic that does not exist", outcome);
+        self.note("Metadata for an unknown topic", outcome);
         if target.may_write {
             // It creates the topic of committed offsets where there is none.
             let outcome = self.coordinator().await;
@@ -83,8 +83,8 @@ impl Probes<'_> {
             Some((min, max)) if (*min..=*max).contains(&version) => {
                 Ok(self.client.send(Destination::Any, version, request).await?)
             }
-            Some((min, max)) => Err(format!("version {version} is not among those served ({min}-{max})")),
-            None => Err("the API is not served".into()),
+            Some((min, max)) => Err(format!("version {version} is not supported (the broker supports {min}-{max})")),
+            None => Err("the API is not supported".into()),
         }
     }
 
@@ -108,7 +108,7 @@ impl Probes<'_> {
             let others = answer.brokers.iter().map(|broker| broker.node_id).filter(|id| *id != probed.node_id);
             self.replicas = std::iter::once(probed.node_id).chain(others).take(REPLICAS_MAX).collect();
         }
-        if brokers == 0 { Err("no broker is named".into()) } else { Ok(format!("{brokers} broker(s)")) }
+        if brokers == 0 { Err("the response lists no brokers".into()) } else { Ok(format!("{brokers} broker(s)")) }
     }
 
     /// What is wrong, if the broker is Ottla and tells this client. It is no difference from Kafka.
@@ -127,7 +127,7 @@ impl Probes<'_> {
         // The one byte ends a flexible header: it has no tagged fields.
         let body = peer.call_raw(ApiVersionsRequest::KEY, 1000, Bytes::from_static(&[0]), TIMEOUT).await;
         let answer = ottla_peer::decode::<ApiVersionsRequest>(0, body.map_err(|failed| failed.to_string())?);
-        let answer = answer.map_err(|why| format!("the answer cannot be read: {why}"))?;
+        let answer = answer.map_err(|why| format!("cannot parse the response: {why}"))?;
         expect(answer.error_code, ErrorCode::UnsupportedVersion)?;
         Ok(format!("error {}", answer.error_code))
     }
@@ -142,7 +142,7 @@ impl Probes<'_> {
         );
         let (all, _) = (all?, versions?);
         self.cluster.push(("topics".into(), all.topics.len().to_string()));
-        Ok("two in flight".into())
+        Ok("two requests in flight".into())
     }
 
     async fn unknown_topic(&mut self, name: &str) -> ProbeResult {
@@ -182,7 +182,7 @@ impl Probes<'_> {
         let outcome = self.idempotence(name, end).await;
         self.note("Idempotent producer", outcome);
         let outcome = self.corrupt(name).await;
-        self.note("A batch with a wrong checksum", outcome);
+        self.note("Produce with an invalid checksum", outcome);
         let outcome = self.delete(name).await;
         self.note("DeleteTopics", outcome);
     }
@@ -211,11 +211,11 @@ impl Probes<'_> {
             if let Some(partition) = partition.filter(|partition| partition.error_code == 0)
                 && self.offsets(name, 0).await.is_ok()
             {
-                return Ok(format!("{name}, led by {}", partition.leader_id.0));
+                return Ok(format!("{name}, leader {}", partition.leader_id.0));
             }
             self.client.env().sleep(std::time::Duration::from_millis(100)).await;
         }
-        Err(format!("{name} has no leader that serves it after 10 s"))
+        Err(format!("{name} has no available leader after 10 s"))
     }
 
     /// One batch of one record; the producer is (id, sequence).
@@ -241,7 +241,7 @@ impl Probes<'_> {
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![topic]);
         let answer = self.call(PRODUCE, &request).await?;
         let partition = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-        partition.map(|found| (found.error_code, found.base_offset)).ok_or("says nothing of the partition".into())
+        partition.map(|found| (found.error_code, found.base_offset)).ok_or("the response omits the partition".into())
     }
 
     async fn round_trip(&mut self, name: &str, codec: Codec, expected: i64) -> ProbeResult {
@@ -249,13 +249,13 @@ impl Probes<'_> {
         let (code, offset) = self.produce(name, batch.clone()).await?;
         expect(code, ErrorCode::None)?;
         if offset != expected {
-            return Err(format!("got offset {offset} where {expected} is the next"));
+            return Err(format!("got offset {offset}, expected {expected}"));
         }
         let fetched = self.fetch(name, offset).await?;
         // The broker may stamp what lies before the checksum.
         let from = ottla_records::layout::CRC;
         if fetched.get(from..batch.len()) != batch.get(from..) {
-            return Err("what comes back is another batch".into());
+            return Err("the fetched batch differs from the produced batch".into());
         }
         Ok(format!("{} bytes at offset {offset}", batch.len()))
     }
@@ -272,7 +272,7 @@ impl Probes<'_> {
             .with_topics(vec![topic]);
         let answer = self.call(FETCH, &request).await?;
         let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
-        let partition = partition.ok_or("says nothing of the partition")?;
+        let partition = partition.ok_or("the response omits the partition")?;
         expect(partition.error_code, ErrorCode::None)?;
         partition.records.clone().ok_or("no records".into())
     }
@@ -285,7 +285,7 @@ impl Probes<'_> {
             let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
             let answer = self.call(LIST_OFFSETS, &request).await?;
             let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
-            let partition = partition.ok_or("says nothing of the partition")?;
+            let partition = partition.ok_or("the response omits the partition")?;
             expect(partition.error_code, ErrorCode::None)?;
             found.push(partition.offset);
         }
@@ -304,17 +304,17 @@ impl Probes<'_> {
         expect(answer.error_code, ErrorCode::None)?;
         let id = answer.producer_id.0;
         let batch = self.batch(Codec::None, Some((id, 0)))?;
-        for what in ["the first time", "again"] {
+        for what in ["first attempt", "retry"] {
             let (code, offset) = self.produce(name, batch.clone()).await?;
             expect(code, ErrorCode::None).map_err(|why| format!("{what}: {why}"))?;
             if offset != end {
-                return Err(format!("{what}: got offset {offset} instead of {end}"));
+                return Err(format!("{what}: got offset {offset}, expected {end}"));
             }
         }
         let gap = self.batch(Codec::None, Some((id, 5)))?;
         let (code, _) = self.produce(name, gap).await?;
-        expect(code, ErrorCode::OutOfOrderSequenceNumber).map_err(|why| format!("a gap in the sequence: {why}"))?;
-        Ok("a repeated batch is written once, a gap is refused".into())
+        expect(code, ErrorCode::OutOfOrderSequenceNumber).map_err(|why| format!("sequence gap: {why}"))?;
+        Ok("a duplicate batch is written once, a sequence gap is rejected".into())
     }
 
     async fn corrupt(&mut self, name: &str) -> ProbeResult {

@@ -110,7 +110,7 @@ impl fmt::Display for ProbeReport {
             let level = level.map_or("-".to_owned(), |level| level.to_string());
             writeln!(f, "  {name:<36} {:<10} {level}", format!("{min}-{max}"))?;
         }
-        writeln!(f, "\nAPIs                                   here       Kafka 4.4")?;
+        writeln!(f, "\nAPIs                                   broker     Kafka 4.4")?;
         for api in &self.apis {
             let standing = match api.comparison {
                 Comparison::Same => "",
@@ -132,7 +132,7 @@ impl fmt::Display for ProbeReport {
         let failed = self.checks.iter().filter(|check| check.outcome.is_err()).count();
         writeln!(
             f,
-            "\n{} APIs as in Kafka 4.4, {} in other versions, {} missing, {} extra; {} of {} behaviours differ",
+            "\n{} APIs match Kafka 4.4, {} differ in versions, {} missing, {} extra; {} of {} behaviours differ",
             count(Comparison::Same),
             count(Comparison::Differs),
             count(Comparison::Missing),

@@ -20,14 +20,14 @@ impl FromStr for TopicChoice {
     fn from_str(text: &str) -> Result<TopicChoice, String> {
         let index = |text: &str| {
             let index = text.trim().parse().ok().filter(|index| *index >= 0);
-            index.ok_or_else(|| format!("'{text}' is not the number of a partition"))
+            index.ok_or_else(|| format!("'{text}' is not a valid partition number"))
         };
         let (topic, partitions) = match text.split_once(':') {
             Some((topic, list)) => (topic, Some(list.split(',').map(index).collect::<Result<_, _>>()?)),
             None => (text, None),
         };
         if topic.is_empty() {
-            return Err("expected TOPIC, or TOPIC:0,1 for some of its partitions".into());
+            return Err("expected TOPIC, or TOPIC:0,1 to select partitions".into());
         }
         Ok(TopicChoice { topic: topic.to_owned(), partitions })
     }

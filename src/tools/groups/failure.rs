@@ -61,27 +61,32 @@ impl From<GroupChangeError> for String {
 impl fmt::Display for GroupChangeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            Self::NoSuchGroup => write!(f, "There is no such group"),
+            Self::NoSuchGroup => write!(f, "The group does not exist"),
             Self::HasMembers { members, .. } => write!(
                 f,
                 "The group has {}. Stop its consumers, wait until its state is Empty, and try again",
                 counted(*members, "member")
             ),
-            Self::NoOffsets => write!(f, "The group does not exist or has no offsets. Name a topic"),
-            Self::NothingToFollow(other) => write!(f, "The group {other} has no offsets to take"),
-            Self::NoSuchTopic(topic) => write!(f, "The topic {topic} does not exist"),
-            Self::NoSuchPartitions(names) => write!(f, "There is no such partition: {}", named(names.iter())),
-            Self::NoLeader(names) => write!(f, "There is no leader for {}. Try again later", named(names.iter())),
-            Self::NothingToShift(name) => write!(f, "The group has no offset in {name} that could be shifted"),
+            Self::NoOffsets => write!(f, "The group does not exist or has no committed offsets. Specify a topic"),
+            Self::NothingToFollow(other) => write!(f, "Group {other} has no committed offsets to copy"),
+            Self::NoSuchTopic(topic) => write!(f, "Topic {topic} does not exist"),
+            Self::NoSuchPartitions(names) => write!(f, "Partition not found: {}", named(names.iter())),
+            Self::NoLeader(names) => write!(f, "No leader is available for {}. Try again later", named(names.iter())),
+            Self::NothingToShift(name) => write!(f, "The group has no committed offset to shift in {name}"),
             Self::Moved(name) => {
                 write!(f, "The group's offset in {name} has changed since the preview, so nothing was reset")
             }
             Self::Refused { done, refused } => {
                 let code = refused.values().next().copied().unwrap_or(ErrorCode::UnknownServerError);
-                write!(f, "The coordinator refused {}: {code}{}. ", named(refused.keys()), advice(code))?;
+                write!(
+                    f,
+                    "The coordinator rejected the change for {}: {code}{}. ",
+                    named(refused.keys()),
+                    advice(code)
+                )?;
                 match done {
                     0 => write!(f, "Nothing was changed"),
-                    _ => write!(f, "It has changed the offsets of {}", counted(*done, "other partition")),
+                    _ => write!(f, "The offsets of {} were changed", counted(*done, "other partition")),
                 }
             }
             Self::Client(error) => f.write_str(&String::from(error.clone())),
@@ -97,10 +102,12 @@ fn named<'a>(names: impl ExactSizeIterator<Item = &'a PartitionName>) -> String 
 
 fn advice(code: ErrorCode) -> &'static str {
     match code {
-        ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress => " (a member has joined the group; stop it)",
-        ErrorCode::GroupSubscribedToTopic => " (a member reads the topic; stop it)",
-        ErrorCode::GroupAuthorizationFailed => " (this needs Read on the group)",
-        ErrorCode::TopicAuthorizationFailed => " (this needs Read on the topic)",
+        ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress => {
+            " (a member has joined the group; stop it first)"
+        }
+        ErrorCode::GroupSubscribedToTopic => " (a member is subscribed to the topic; stop it first)",
+        ErrorCode::GroupAuthorizationFailed => " (requires Read on the group)",
+        ErrorCode::TopicAuthorizationFailed => " (requires Read on the topic)",
         _ => "",
     }
 }
@@ -116,8 +123,8 @@ mod tests {
         assert!(GroupChangeError::check(codes(2)).is_ok());
         assert_eq!(
             GroupChangeError::check(codes(9)).unwrap_err().to_string(),
-            "The coordinator refused t-2, t-3, t-4, t-5, t-6 and 2 more: TOPIC_AUTHORIZATION_FAILED (this needs Read \
-             on the topic). It has changed the offsets of 2 other partitions"
+            "The coordinator rejected the change for t-2, t-3, t-4, t-5, t-6 and 2 more: TOPIC_AUTHORIZATION_FAILED \
+             (requires Read on the topic). The offsets of 2 other partitions were changed"
         );
     }
 }

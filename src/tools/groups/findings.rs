@@ -52,7 +52,7 @@ impl GroupReport {
         let age_ms = Some(now_ms.saturating_sub(fault.at_ms)).filter(|age_ms| *age_ms < RECENT_REBALANCES_MS)?;
         let (count, advice) = (self.overview.recent_rebalances, fault.advice.as_deref().unwrap_or_default());
         let (age, count) = (time_span(age_ms - age_ms % 1000), counted(count, "rebalance"));
-        let advice = format!("That was {age} ago; the group has had {count} in the last hour. {advice}");
+        let advice = format!("This happened {age} ago; the group has had {count} in the last hour. {advice}");
         Some(finding(GroupHealth::Troubled, fault.sentence.trim_end_matches('.'), advice.trim_end()))
     }
 
@@ -63,20 +63,21 @@ impl GroupReport {
         let has = if *members == 0 { "no members".into() } else { counted(*members, "member") };
         match lag.offsets {
             _ if state == "NotReady" => {
-                let advice = "A topic of its topology is missing, or has the wrong number of partitions.";
-                finding(Troubled, "The application is not ready, and has no tasks", advice)
+                let advice = "A topic in its topology is missing or has the wrong number of partitions.";
+                finding(Troubled, "The application is not ready and has no tasks", advice)
             }
             _ if is_rebalancing(state) => finding(Troubled, "The group is rebalancing", ""),
             _ if protocol_type == "connect" => {
-                let advice = "Workers share connectors and tasks here. Each sink connector has a group of its own.";
-                finding(Neutral, &format!("This cluster of Kafka Connect has {}", counted(*members, "worker")), advice)
+                let advice =
+                    "Workers use this group to distribute connectors and tasks. Each sink connector has its own group.";
+                finding(Neutral, &format!("This Kafka Connect cluster has {}", counted(*members, "worker")), advice)
             }
-            None if has_offsets => finding(Troubled, "The lag is not known, because a leader does not answer", ""),
-            None => finding(Neutral, &format!("The group has {has}, and no offsets"), ""),
-            Some(0) if *members == 0 => finding(Neutral, "The group has no members, and nothing to read", ""),
+            None if has_offsets => finding(Troubled, "Lag is unknown because a partition leader is not responding", ""),
+            None => finding(Neutral, &format!("The group has {has} and no committed offsets"), ""),
+            Some(0) if *members == 0 => finding(Neutral, "The group has no members and no lag", ""),
             Some(_) if *members == 0 => {
                 let advice = "Start its consumers, or delete the group if it is no longer needed.";
-                finding(Troubled, &format!("The group has no members, and is {}", behind(lag)), advice)
+                finding(Troubled, &format!("The group has no members and is {}", behind(lag)), advice)
             }
             Some(_) => pace(lag),
         }
@@ -99,11 +100,11 @@ pub fn rebalance_details(rebalance: &Rebalance) -> Vec<String> {
     let (moved, members) = (moved.unwrap_or_default(), counted(rebalance.members, "member"));
     let course = match rebalance.duration_ms {
         Some(ms) => format!("It took {}{moved} and ended with {members}.", time_span(ms)),
-        None => "It has not ended yet.".to_owned(),
+        None => "It is still in progress.".to_owned(),
     };
     let slowest = rebalance.slowest.as_ref().zip(rebalance.slowest_ms).filter(|(_, ms)| *ms >= 1000);
     let details = [
-        reason.map(|reason| format!("The client said: \"{reason}\".")),
+        reason.map(|reason| format!("Reason reported by the client: \"{reason}\".")),
         rebalance.is_rebalance.then_some(course),
         slowest.map(|(member, ms)| format!("The group waited {} for {}.", time_span(ms), member.client_id)),
         rebalance.advice.clone(),
@@ -116,15 +117,16 @@ fn pace(lag: &GroupLag) -> GroupFinding {
     use GroupHealth::{Neutral, Troubled, Well};
     let (health, rest, advice) = match (lag.trend, lag.catch_up_ms) {
         _ if lag.offsets == Some(0) => return finding(Well, "The group is caught up", ""),
-        (LagTrend::Shrinking, Some(ms)) => (Well, format!(", and will catch up in about {}", time_span(ms)), ""),
-        (LagTrend::Shrinking, None) => (Well, ", and is catching up".into(), ""),
-        (LagTrend::Steady, _) => (Well, ", and keeps pace with the producers".into(), ""),
+        (LagTrend::Shrinking, Some(ms)) => (Well, format!(" and will catch up in about {}", time_span(ms)), ""),
+        (LagTrend::Shrinking, None) => (Well, " and is catching up".into(), ""),
+        (LagTrend::Steady, _) => (Well, " and is keeping up with the producers".into(), ""),
         (LagTrend::Growing, _) => {
-            (Troubled, ", and is falling further behind".into(), "Add consumers or partitions, or process faster.")
+            (Troubled, " and is falling further behind".into(), "Add consumers or partitions, or speed up processing.")
         }
         (LagTrend::Stalled, _) => {
-            let advice = "Its members commit no progress. They may be stuck on a record, or wait for a transaction.";
-            (Troubled, ", and has stopped moving".into(), advice)
+            let advice = "Its committed offsets are not advancing. Consumers may be stuck on a record or waiting for \
+                          an open transaction.";
+            (Troubled, " and has stalled".into(), advice)
         }
         (LagTrend::CaughtUp | LagTrend::Unknown, _) => (Neutral, String::new(), ""),
     };
@@ -133,8 +135,11 @@ fn pace(lag: &GroupLag) -> GroupFinding {
 
 fn retention(lag: &GroupLag) -> Option<GroupFinding> {
     if lag.lost > 0 {
-        let sentence = format!("The group has lost {}, deleted before it read them", counted(lag.lost, "offset"));
-        let advice = "Its consumers go on where their auto.offset.reset says.";
+        let sentence = format!(
+            "The group missed {}: the records were deleted before it consumed them",
+            counted(lag.lost, "offset")
+        );
+        let advice = "Its consumers resume according to auto.offset.reset.";
         return Some(finding(GroupHealth::Losing, &sentence, advice));
     }
     // A group that keeps pace with a short retention is in no danger, until its lag is half of that retention.
@@ -144,7 +149,7 @@ fn retention(lag: &GroupLag) -> Option<GroupFinding> {
         ms => format!("in {}", time_span(ms)),
     };
     let setting = if lag.deletion_by_size { "retention.bytes" } else { "retention.ms" };
-    let advice = format!("Raise the topic's {setting} until the group has caught up.");
+    let advice = format!("Increase the topic's {setting} until the group has caught up.");
     Some(finding(GroupHealth::Losing, &format!("Retention may delete unread records {when}"), &advice))
 }
 
@@ -172,13 +177,16 @@ mod tests {
 
     #[test]
     fn the_gravest_comes_first() {
-        let (behind, stalled) = ("The group is 7 offsets (5 s) behind", ", and has stopped moving");
+        let (behind, stalled) = ("The group is 7 offsets (5 s) behind", " and has stalled");
         check(|_| (), &[behind]);
         check(|group| group.lag.offsets = Some(0), &["The group is caught up"]);
-        check(|group| group.lag.offsets = None, &["The lag is not known, because a leader does not answer"]);
-        check(|group| group.members = 0, &["The group has no members, and is 7 offsets (5 s) behind"]);
+        check(|group| group.lag.offsets = None, &["Lag is unknown because a partition leader is not responding"]);
+        check(|group| group.members = 0, &["The group has no members and is 7 offsets (5 s) behind"]);
         check(|group| group.state = "Reconciling".into(), &["The group is rebalancing"]);
-        check(|group| group.lag.lost = 2, &["The group has lost 2 offsets, deleted before it read them"]);
+        check(
+            |group| group.lag.lost = 2,
+            &["The group missed 2 offsets: the records were deleted before it consumed them"],
+        );
         check(|group| group.lag.deletion_ms = Some(60_000), &[behind]);
         check(|group| group.lag.deletion_ms = Some(0), &["Retention may delete unread records at any moment"]);
         check(

@@ -142,12 +142,12 @@ impl ResetPlan {
         let offsets = |sign| counted(sum(sign).sum::<i128>(), "offset");
         let begun = self.partitions.iter().filter(|planned| planned.change.from.is_none()).count();
         let effects = [
-            sum(-1).any(|again| again > 0).then(|| format!("read {} again", offsets(-1))),
+            sum(-1).any(|again| again > 0).then(|| format!("reprocess {}", offsets(-1))),
             sum(1).any(|skipped| skipped > 0).then(|| format!("skip {}", offsets(1))),
-            (begun > 0).then(|| format!("get its first offset in {}", counted(begun, "partition"))),
+            (begun > 0).then(|| format!("get an initial offset in {}", counted(begun, "partition"))),
         ];
         match effects.into_iter().flatten().collect::<Vec<_>>().join(" and ") {
-            effects if effects.is_empty() => "The group will neither skip nor repeat anything".into(),
+            effects if effects.is_empty() => "The group will not skip or reprocess any records".into(),
             effects => format!("The group will {effects}"),
         }
     }
@@ -169,8 +169,8 @@ impl PlannedReset {
     /// Why the new offset is not the one that was asked for; empty if it is.
     pub fn note(&self) -> &'static str {
         match self.is_clamped {
-            true if self.change.to == self.end => "the partition ends here",
-            true => "the partition begins here",
+            true if self.change.to == self.end => "limited to the log end offset",
+            true => "limited to the log start offset",
             false => "",
         }
     }
@@ -281,8 +281,8 @@ mod tests {
             let partitions = froms.iter().filter_map(|from| plan(ResetTarget::Offset(15), *from, None)).collect();
             ResetPlan { group: "g".into(), family: None, partitions }.effect()
         };
-        assert_eq!(effect(&[Some(15)]), "The group will neither skip nor repeat anything");
-        assert_eq!(effect(&[Some(16), Some(0)]), "The group will read 1 offset again and skip 5 offsets");
-        assert_eq!(effect(&[None]), "The group will get its first offset in 1 partition");
+        assert_eq!(effect(&[Some(15)]), "The group will not skip or reprocess any records");
+        assert_eq!(effect(&[Some(16), Some(0)]), "The group will reprocess 1 offset and skip 5 offsets");
+        assert_eq!(effect(&[None]), "The group will get an initial offset in 1 partition");
     }
 }

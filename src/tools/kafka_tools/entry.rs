@@ -33,7 +33,7 @@ impl Entry {
                 }
             }
             if !backoff.wait().await {
-                return Err(format!("no broker answers: {}", failures.join("; ")));
+                return Err(format!("no broker is reachable: {}", failures.join("; ")));
             }
         }
     }

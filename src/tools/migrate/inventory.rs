@@ -15,7 +15,8 @@ use ottla_client::{
     Refusal, TopicDescription, Visible,
 };
 
-pub(super) const SAME_CLUSTER: &str = "source and target are the same cluster: they have the same id and brokers";
+pub(super) const SAME_CLUSTER: &str =
+    "source and target are the same cluster: they have the same cluster ID and brokers";
 
 /// A regular expression that must match a whole name.
 #[derive(Clone, Debug)]
@@ -125,8 +126,8 @@ impl TopicInventory {
         match choice.include.iter().find(|pattern| !names().any(|name| pattern.matches(name))) {
             None => Ok(()),
             Some(pattern) => Err(format!(
-                "--topics {pattern}: the source has no such topic, --exclude leaves it out, or the login may not \
-                 describe it"
+                "--topics {pattern}: no matching topic on the source; it does not exist, is excluded by --exclude, or \
+                 this user is not authorized to describe it"
             )),
         }
     }

@@ -17,7 +17,9 @@ impl MirrorTopicChoice {
             let whole = |pattern: &String| {
                 // Checked alone, since a pattern such as `a)|(b` would break out of its anchors.
                 let whole = Regex::new(pattern).and_then(|_| Regex::new(&format!("^(?:{pattern})$")));
-                whole.map_err(|_| format!("{flag}: {pattern:?} is no regular expression; `.*` stands for any text"))
+                whole.map_err(|_| {
+                    format!("{flag}: {pattern:?} is not a valid regular expression; use `.*` to match any text")
+                })
             };
             patterns.iter().map(whole).collect()
         };
@@ -38,15 +40,15 @@ impl MirrorTopicChoice {
 
     /// Fails unless each pattern matches one of the `chosen` topics. `of` says where they are from.
     pub fn check<'a>(&self, chosen: impl Iterator<Item = &'a str> + Clone, of: &str) -> Result<(), String> {
-        let but = if self.exclude.is_empty() { "" } else { " and is not excluded" };
+        let but = if self.exclude.is_empty() { "" } else { " after applying --exclude" };
         for (pattern, regex) in self.patterns.include.iter().zip(&self.include) {
             if !chosen.clone().any(|topic| regex.is_match(topic)) {
-                return Err(format!("No topic of {of} matches {pattern:?} as a whole{but}"));
+                return Err(format!("No topic in {of} fully matches {pattern:?}{but}"));
             }
         }
         match self.exclude.is_empty() || chosen.count() > 0 {
             true => Ok(()),
-            false => Err(format!("--exclude leaves no topic of {of}")),
+            false => Err(format!("--exclude excludes every selected topic in {of}")),
         }
     }
 }
@@ -67,7 +69,7 @@ mod tests {
         assert_eq!(chosen(&["orders", "p.*"], &[]).unwrap(), ["orders", "pay"]);
         assert_eq!(chosen(&[], &["o.*"]).unwrap(), ["pay"]);
         assert!(chosen(&["orders", "pa"], &[]).unwrap_err().contains("\"pa\""));
-        assert!(chosen(&[], &[".*"]).unwrap_err().contains("leaves no topic"));
-        assert!(chosen(&["a)|(b"], &[]).unwrap_err().contains("no regular expression"));
+        assert!(chosen(&[], &[".*"]).unwrap_err().contains("excludes every selected topic"));
+        assert!(chosen(&["a)|(b"], &[]).unwrap_err().contains("not a valid regular expression"));
     }
 }

@@ -33,7 +33,9 @@ pub async fn await_diverged(
             topic.partitions.iter().map(|it| {
                 let diverged = it.progress.as_ref().filter(|_| topic.failback == Some(FailbackPhase::Saving));
                 let name = PartitionName::new(&topic.name, it.partition);
-                let why = format!("{name} needs the source's erasures, a leader, and its last records committed");
+                let why = format!(
+                    "{name} is waiting for the source's erasures, a leader, or its last records to be committed"
+                );
                 diverged.and_then(|it| it.aborted_from.zip(it.diverged.clone())).map(|found| (name, found)).ok_or(why)
             })
         });
@@ -58,7 +60,7 @@ pub async fn await_truncated(
             Vec::from_iter(facts.topics.iter().filter(|it| it.failback.is_some() && topics.contains(&it.name)));
         let mut partitions = running.iter().flat_map(|topic| topic.partitions.iter().map(move |it| (&topic.name, it)));
         if let Some((topic, why)) = partitions.clone().find_map(|(topic, it)| Some((topic, it.failure.as_ref()?))) {
-            return Err(format!("The failback of {topic} has failed. {}", why.trim_end_matches('.')));
+            return Err(format!("Failback of {topic} failed. {}", why.trim_end_matches('.')));
         }
         if running.is_empty() {
             return Ok(());
@@ -133,7 +135,7 @@ async fn visit_batches(
             next = next.max(header.next_offset());
         }
         if next == from {
-            return Err(format!("{name} cannot be read at offset {from}"));
+            return Err(format!("cannot read {name} at offset {from}"));
         }
     }
     Ok(())

@@ -58,7 +58,11 @@ impl MirrorStop<'_> {
             let having = |states: &[MirrorState]| mirror.topics.iter().find(|topic| states.contains(&topic.state));
             match (having(&[MirrorState::Mirroring, MirrorState::Paused]), having(&[MirrorState::Stopping])) {
                 (Some(topic), _) if env.now() >= known_from => {
-                    return Err(format!("Another order has ended the stop: {} is {}", topic.name, topic.state.word()));
+                    return Err(format!(
+                        "The cutover was cancelled by another command: {} is {}",
+                        topic.name,
+                        topic.state.word()
+                    ));
                 }
                 (None, Some(_)) => known_from = env.now(),
                 (None, None) if !self.is_of_everything || mirror.started.is_empty() => return Ok(mirror),
@@ -95,7 +99,7 @@ pub async fn await_start(
     env.timeout(timeout, Box::pin(waiting)).await.transpose()?;
     let general = errors(&last).find(|notice| notice.topic.is_none() && ["source", "topics"].contains(&&*notice.area));
     let sentence = |(topic, error): (&str, Option<&MirrorNotice>)| {
-        format!("{topic}: {}", error.or(general).map_or("it has not appeared yet", |notice| &notice.text))
+        format!("{topic}: {}", error.or(general).map_or("not created yet", |notice| &notice.text))
     };
     let sentences = missing(&last, topics).map(sentence).collect();
     last.topics.retain(|topic| topics.contains(&topic.name));
@@ -136,7 +140,8 @@ impl<'a> MirrorWatch<'a> {
                 Ok(all) => {
                     self.metadata_offset = all.metadata_offset;
                     let mirror = all.mirrors.into_iter().find(|mirror| mirror.name == self.mirror);
-                    return mirror.ok_or_else(|| format!("The mirror {} was deleted meanwhile", self.mirror));
+                    return mirror
+                        .ok_or_else(|| format!("Mirror {} was deleted while this command was running", self.mirror));
                 }
                 Err(error) if is_retriable(error.code()) => retried(error.into()),
                 Err(error) => return Err(explained(error)),

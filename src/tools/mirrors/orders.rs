@@ -13,10 +13,10 @@ pub async fn look(client: &KafkaClient) -> Result<ClusterMirrors, String> {
 
 /// Takes one mirror, with the chosen topics alone.
 pub fn find(all: Vec<MirrorFacts>, name: &str, choice: &MirrorTopicChoice) -> Result<MirrorFacts, String> {
-    let unknown = || format!("There is no mirror {name:?}; --list shows those that exist");
+    let unknown = || format!("Mirror {name:?} does not exist; use --list to show all mirrors");
     let mut mirror = all.into_iter().find(|mirror| mirror.name == name).ok_or_else(unknown)?;
     mirror.topics.retain(|topic| choice.has(&topic.name));
-    choice.check(mirror.topics.iter().map(|topic| topic.name.as_str()), &format!("the mirror {name}"))?;
+    choice.check(mirror.topics.iter().map(|topic| topic.name.as_str()), &format!("mirror {name}"))?;
     Ok(mirror)
 }
 
@@ -46,11 +46,10 @@ pub async fn delete(client: &KafkaClient, mirror: &str) -> Result<(), String> {
 
 pub(super) fn explained(error: ClientError) -> String {
     match error {
-        _ if error.lacks_facts() => {
-            "This cluster has no mirrors: a broker or its controller is not Ottla, or runs an older release. \
-             --bootstrap-server names the cluster that gets the copy, and --mirror-config the source"
-                .into()
-        }
+        _ if error.lacks_facts() => "This cluster does not support mirrors: a broker or the controller is not Ottla, \
+                                     or runs an earlier version. --bootstrap-server specifies the target cluster, and \
+                                     --mirror-config the source"
+            .into(),
         ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => refusal.message,
         other => other.into(),
     }

@@ -47,13 +47,13 @@ pub fn notice(notice: &MirrorNotice) -> String {
 /// When the source has answered, and how many groups follow it.
 pub fn syncing(mirror: &MirrorFacts) -> String {
     let Some(sync) = &mirror.sync else {
-        return "No broker tells of the copying of topics, settings and groups".into();
+        return "No broker reports the sync status of topics, settings and groups".into();
     };
     match sync.answered_ms {
-        None => "The source has not answered yet".into(),
+        None => "The source has not responded yet".into(),
         Some(ms) => {
             let (ago, groups) = (time_span(ms as i64), counted(sync.groups, "group"));
-            format!("The source last answered {ago} ago. The offsets of {groups} are copied")
+            format!("The source last responded {ago} ago. Offsets are synced for {groups}")
         }
     }
 }
@@ -62,11 +62,13 @@ pub fn syncing(mirror: &MirrorFacts) -> String {
 pub fn started(mirror: &MirrorFacts) -> String {
     let one = |TopicPatterns { include, exclude }: &TopicPatterns| {
         let include = if include.is_empty() { ".*".into() } else { include.join(",") };
-        if exclude.is_empty() { include } else { format!("{include} without {}", exclude.join(",")) }
+        if exclude.is_empty() { include } else { format!("{include} except {}", exclude.join(",")) }
     };
     match mirror.started.as_slice() {
-        [] => "It takes no new topics".into(),
-        started => format!("It takes new topics that match {}", Vec::from_iter(started.iter().map(one)).join(" or ")),
+        [] => "New topics are not mirrored".into(),
+        started => {
+            format!("New topics are mirrored if they match {}", Vec::from_iter(started.iter().map(one)).join(" or "))
+        }
     }
 }
 
@@ -80,15 +82,14 @@ pub fn losses(mirror: &MirrorFacts) -> Vec<String> {
                 partition.progress.clone().unwrap_or_default();
             unsure += usize::from(lag.is_none());
             let left = source_end.map(|end| high_watermark..end).filter(|left| !left.is_empty());
-            sentences.extend(left.map(|left| format!("{name}: the stop leaves {} behind", offsets_text(&left))));
-            let aborted =
-                |first| format!("{name}: the stop aborts the transactions that are open, from offset {first}");
+            sentences.extend(left.map(|left| format!("{name}: {} will not be copied", offsets_text(&left))));
+            let aborted = |first| format!("{name}: open transactions will be aborted, starting at offset {first}");
             sentences.extend(open_transaction.map(aborted));
         }
     }
     if unsure > 0 {
         let unsure = counted(unsure, "partition");
-        sentences.push(format!("The lag of {unsure} is unknown: what else the source has of them is left behind"));
+        sentences.push(format!("Lag is unknown for {unsure}: any remaining records on the source will not be copied"));
     }
     sentences
 }
@@ -109,9 +110,9 @@ mod tests {
         let topics = vec![MirroredTopicFacts { name: "t".into(), partitions, ..Default::default() }];
         let mirror = MirrorFacts { topics, ..Default::default() };
         let wanted = [
-            "t-1: the stop leaves offsets 5 to 7 behind",
-            "t-1: the stop aborts the transactions that are open, from offset 3",
-            "The lag of 2 partitions is unknown: what else the source has of them is left behind",
+            "t-1: offsets 5 to 7 will not be copied",
+            "t-1: open transactions will be aborted, starting at offset 3",
+            "Lag is unknown for 2 partitions: any remaining records on the source will not be copied",
         ];
         assert_eq!(losses(&mirror), wanted);
         assert_eq!(super::progress(&mirror), "1 topic MIRRORING, lag unknown");

@@ -114,7 +114,12 @@ impl Consumption {
         let end = self.read_group(&mut consumer, &group).await;
         let committed = if commits && self.printed > 0 { consumer.commit(None).await } else { Ok(()) };
         consumer.unsubscribe().await;
-        let unsaved = |error| format!("group {group} may get the last records again: {}", String::from(error));
+        let unsaved = |error| {
+            format!(
+                "cannot commit offsets, so group {group} may receive the last records again: {}",
+                String::from(error)
+            )
+        };
         end.and_then(|end| committed.map(|()| end).map_err(unsaved))
     }
 
@@ -143,7 +148,7 @@ impl Consumption {
             match self.timeout {
                 Some(timeout) if now - idle_since > timeout => return Ok(ConsumeEnd::TimedOut),
                 Some(timeout) if now - read_at > timeout.max(JOIN_WAIT) => {
-                    return Err(timed_out(&format!("cannot join group {group}, or read its partitions")));
+                    return Err(timed_out(&format!("cannot join group {group} or read its partitions")));
                 }
                 _ => {}
             }
@@ -202,5 +207,5 @@ async fn take(env: &Env, reading: &mut ConsumerReading<'_>) -> Result<Vec<Consum
 }
 
 fn timed_out(why: &str) -> String {
-    format!("the timeout has passed, and records may be missing: {why}")
+    format!("timed out, and records may be missing: {why}")
 }

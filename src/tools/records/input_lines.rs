@@ -115,7 +115,9 @@ impl InputLines {
         let end = self.text[self.searched..].iter().position(|byte| *byte == b'\n' || *byte == other_end);
         let length = end.map_or(self.text.len(), |at| self.searched + at);
         let line = match (end, self.fault) {
-            _ if length > LINE_BYTES_MAX => Err(format!("it is longer than {}", byte_size(LINE_BYTES_MAX as u64))),
+            _ if length > LINE_BYTES_MAX => {
+                Err(format!("the line is longer than {}", byte_size(LINE_BYTES_MAX as u64)))
+            }
             (Some(_), _) => {
                 let line = self.text.split_to(length).freeze();
                 self.is_after_return = self.text.get_u8() == b'\r';
@@ -144,7 +146,7 @@ impl InputLines {
             decoded_bytes += 2 * c.len_utf16();
         }
         if decoded_bytes < if self.is_ended { self.undecoded.len() } else { 2 * pairs.len() } {
-            self.fault = Some("it is not valid UTF-16, which the byte order mark of the input promises");
+            self.fault = Some("invalid UTF-16 in an input that starts with a UTF-16 byte order mark");
         }
         self.undecoded.drain(..decoded_bytes);
     }
@@ -156,7 +158,7 @@ fn encoding_of(beginning: &[u8]) -> Result<InputEncoding, &'static str> {
         [0xff, 0xfe, ..] => Ok(InputEncoding::Utf16(u16::from_le_bytes)),
         [0xfe, 0xff, ..] => Ok(InputEncoding::Utf16(u16::from_be_bytes)),
         [b' '..=b'~', 0, b' '..=b'~', 0, ..] | [0, b' '..=b'~', 0, b' '..=b'~', ..] => {
-            Err("the input seems to be UTF-16 without a byte order mark; save it as UTF-8, or add --exact")
+            Err("the input appears to be UTF-16 without a byte order mark; save it as UTF-8, or add --exact")
         }
         _ => Ok(InputEncoding::Unchanged),
     }

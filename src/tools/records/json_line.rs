@@ -49,19 +49,22 @@ pub fn write_json_line(out: &mut Vec<u8>, record: &ShownRecord<'_>) {
 /// string is its exact text, the headers may be an object, and the timestamp may be a time of RFC 3339. Topic and
 /// offset have no effect. The error names the field or the column.
 pub fn parse_json_line(line: &[u8]) -> Result<OutgoingRecord, String> {
-    let line = str::from_utf8(line).map_err(|error| format!("byte {} is not UTF-8", error.valid_up_to() + 1))?;
+    let line = str::from_utf8(line).map_err(|error| format!("invalid UTF-8 at byte {}", error.valid_up_to() + 1))?;
     if let Err(error) = serde_json::from_str::<IgnoredAny>(line) {
-        return Err(format!("expected one JSON object on each line: {}, at column {}", cause(&error), error.column()));
+        return Err(format!("expected one JSON object per line: {} at column {}", cause(&error), error.column()));
     }
     let [_, partition, _, timestamp, key, key_base64, value, value_base64, headers] =
         fields(line.trim_ascii(), RECORD_FIELDS)?;
     let given = |json: &&str| *json != "null";
-    let index = |json: &str| json.parse().ok().filter(|index| *index >= 0).ok_or("\"partition\" must be 0 or more");
+    let index = |json: &str| {
+        json.parse().ok().filter(|index| *index >= 0).ok_or("\"partition\" must be a non-negative integer")
+    };
     Ok(OutgoingRecord {
         partition: partition.filter(given).map(index).transpose()?,
         timestamp_ms: timestamp.filter(given).map(timestamp_of).transpose()?,
         key: bytes_of("key", key, key_base64)?.flatten(),
-        value: bytes_of("value", value, value_base64)?.ok_or("\"value\" is missing; a tombstone has \"value\":null")?,
+        value: bytes_of("value", value, value_base64)?
+            .ok_or("\"value\" is missing; for a tombstone, use \"value\":null")?,
         headers: headers
             .filter(given)
             .map_or(Ok(Vec::new()), headers_of)
@@ -113,10 +116,10 @@ fn fields<'a, const N: usize>(json: &'a str, names: [&str; N]) -> Result<[Option
         let name = string(name)?;
         let Some(place) = names.iter().position(|known| *known == name) else {
             let name: String = name.chars().take(QUOTED_CHARS_MAX).collect();
-            return Err(format!("unknown field \"{}\"; the fields are {}", printable(&name), names.join(", ")));
+            return Err(format!("unknown field \"{}\"; expected one of {}", printable(&name), names.join(", ")));
         };
         if found[place].replace(value).is_some() {
-            return Err(format!("\"{name}\" is given twice"));
+            return Err(format!("duplicate field \"{name}\""));
         }
     }
     Ok(found)
@@ -149,12 +152,12 @@ fn cause(error: &serde_json::Error) -> String {
 fn bytes_of(name: &str, plain: Option<&str>, encoded: Option<&str>) -> Result<Option<Option<Bytes>>, String> {
     match (plain, encoded) {
         (None, None) => Ok(None),
-        (Some(_), Some(_)) => Err(format!("\"{name}\" and \"{name}_base64\" are both given")),
+        (Some(_), Some(_)) => Err(format!("\"{name}\" and \"{name}_base64\" are mutually exclusive")),
         (Some(json), None) => plain_bytes(json).map(Some).map_err(|why| format!("\"{name}\": {why}")),
         (None, Some("null")) => Ok(Some(None)),
         (None, Some(json)) => match string(json).ok().and_then(|text| BASE64_STANDARD.decode(text).ok()) {
             Some(bytes) => Ok(Some(Some(bytes.into()))),
-            None => Err(format!("\"{name}_base64\" must be a string in Base64, with padding")),
+            None => Err(format!("\"{name}_base64\" must be a padded Base64 string")),
         },
     }
 }
@@ -170,7 +173,7 @@ fn plain_bytes(json: &str) -> Result<Option<Bytes>, String> {
 fn timestamp_of(json: &str) -> Result<WallMillis, &'static str> {
     let time = || parse_timestamp(&string(json).ok().filter(|text| text.contains(':'))?);
     let ms = json.parse().ok().filter(|ms| *ms >= NO_TIMESTAMP).or_else(time);
-    ms.ok_or("\"timestamp\" must be milliseconds since 1970, or a time such as \"2026-02-05T19:14:42Z\"")
+    ms.ok_or("\"timestamp\" must be milliseconds since the epoch, or a time such as \"2026-02-05T19:14:42Z\"")
 }
 
 fn headers_of(json: &str) -> Result<Vec<Header>, String> {
@@ -182,7 +185,7 @@ fn headers_of(json: &str) -> Result<Vec<Header>, String> {
     } else if json.starts_with('[') {
         for header in parts {
             let [key, key_base64, value, value_base64] = fields(header, HEADER_FIELDS)?;
-            let key = bytes_of("key", key, key_base64)?.flatten().ok_or("a header needs a \"key\"")?;
+            let key = bytes_of("key", key, key_base64)?.flatten().ok_or("each header requires a \"key\"")?;
             headers.push(Header { key, value: bytes_of("value", value, value_base64)?.flatten() });
         }
     } else {
@@ -238,9 +241,9 @@ mod tests {
     fn an_error_names_the_field() {
         for (line, expected) in [
             (r#"{"value":1,"vaule":2}"#, "unknown field \"vaule\""),
-            (r#"{"value":1,"value":2}"#, "\"value\" is given twice"),
+            (r#"{"value":1,"value":2}"#, "duplicate field \"value\""),
             (r#"{"key":"a"}"#, "\"value\" is missing"),
-            (r#"{"value":1,"value_base64":"AA=="}"#, "are both given"),
+            (r#"{"value":1,"value_base64":"AA=="}"#, "are mutually exclusive"),
             (r#"{"value_base64":"?"}"#, "\"value_base64\" must be"),
             (r#"{"value":"\ud800"}"#, "\"value\": "),
             (r#"{"value":1,"partition":-1}"#, "\"partition\" must be"),

@@ -57,7 +57,7 @@ impl KafkaLineReader {
         let reader = KafkaLineReader {
             headers_end: headers_end.filter(|_| unread.switch("parse.headers", false)),
             key_end: key_end.filter(|_| unread.switch("parse.key", false)),
-            between_headers: between_headers.map_err(|_| "headers.separator is not a regular expression")?,
+            between_headers: between_headers.map_err(|_| "headers.separator is not a valid regular expression")?,
             header_key_end: header_key_end.unwrap_or_default(),
             null_marker,
             ignores_errors: unread.switch("ignore.error", false),
@@ -92,7 +92,7 @@ impl KafkaLineReader {
         while !text.is_empty() && pairs.pop_if(|pair| pair.is_empty()).is_some() {}
         let header = |pair: &str| match self.front(pair, Some(&self.header_key_end), "header key separator")? {
             (Some(key), value) => {
-                let key = self.nullable(key).ok_or("the key of a header cannot be the null marker")?;
+                let key = self.nullable(key).ok_or("a header key cannot be the null marker")?;
                 Ok(Header { key, value: self.nullable(value) })
             }
             (None, key) => Ok(Header { key: key.to_owned().into(), value: None }),
@@ -132,7 +132,10 @@ pub fn kafka_layout(
     ] {
         let Some(class) = unread.0.remove(name) else { continue };
         *decoder = FieldDecoder::of_class(class.trim()).ok_or_else(|| {
-            format!("{name}={class} is not supported: only Kafka's for String, Long, Integer, Short, Double and Float")
+            format!(
+                "{name}={class} is not supported: use Kafka's String, Long, Integer, Short, Double or Float \
+                 deserializer"
+            )
         })?;
     }
     unread.finish(&OF_FORMATTER, "formatter", warn).map(|()| layout)
@@ -149,7 +152,7 @@ impl UnreadProperties {
             if own.iter().any(|beginning| name.starts_with(beginning)) {
                 return Err(format!("the {owner} property {name} is not supported"));
             }
-            warn(&format!("{name} is not a property of the {owner}, and has no effect"));
+            warn(&format!("{name} is not a {owner} property and has no effect"));
         }
         Ok(())
     }

@@ -124,7 +124,7 @@ impl LineLayout {
             return Ok(());
         };
         let wrong_size =
-            |size| format!("the deserializer needs {size} bytes, and got {}", counted(bytes.len(), "byte"));
+            |size| format!("the deserializer expected {size} bytes but got {}", counted(bytes.len(), "byte"));
         let mut number = String::new();
         match decoder {
             FieldDecoder::Raw => self.write_bytes(out, bytes),

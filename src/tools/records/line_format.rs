@@ -45,7 +45,7 @@ impl LineFormat {
             LineMeaning::Value(key) => plain(key.clone(), Some(self.trimmed(line))),
             LineMeaning::KeyAndValue { separator, empty_is_tombstone } => {
                 let at = line.windows(separator.len()).position(|bytes| bytes == separator.as_bytes());
-                let at = at.ok_or_else(|| format!("it has no key separator \"{}\"", printable(separator)))?;
+                let at = at.ok_or_else(|| format!("key separator \"{}\" not found", printable(separator)))?;
                 let value = self.trimmed(line.slice(at + separator.len()..));
                 plain(Some(line.slice(..at)), Some(value).filter(|value| !(*empty_is_tombstone && value.is_empty())))
             }
@@ -90,6 +90,6 @@ mod tests {
         assert_eq!(parse(LineRules::Saved, b"k\t\0 "), pair(b"\0 "));
         assert_eq!(parse(LineRules::Exact, b"k\t "), pair(b" "));
         assert_eq!(parse(LineRules::Saved, b"k\t "), Ok((Some("k".into()), None)));
-        assert_eq!(parse(LineRules::Saved, b"k v"), Err(r#"it has no key separator "\t""#.into()));
+        assert_eq!(parse(LineRules::Saved, b"k v"), Err(r#"key separator "\t" not found"#.into()));
     }
 }

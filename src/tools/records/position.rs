@@ -34,7 +34,8 @@ impl LogPosition {
             _ => parse_timestamp(&format!("{text}T00:00:00Z")),
         };
         found.or_else(|| time().map(LogPosition::Time)).ok_or_else(|| {
-            "expected start, end, an offset, a span such as -2h, or a time with its zone such as 2026-02-05T19:14:00Z"
+            "expected start, end, an offset, a relative time such as -2h, or a time with a time zone such as \
+             2026-02-05T19:14:00Z"
                 .into()
         })
     }

@@ -98,7 +98,7 @@ impl TopicProducer {
     /// Looks the topic up, which creates it if the broker allows that. The error names a topic that does not exist.
     pub async fn open(client: &KafkaClient, topic: &str, codec: Codec) -> Result<TopicProducer, String> {
         let found = created_topic(client, topic).await?.ok_or_else(|| {
-            format!("topic {topic} does not exist, and the broker does not create it; ottla topics --create does")
+            format!("topic {topic} does not exist and was not auto-created; create it with ottla topics --create")
         })?;
         let limit_bytes = batch_limit(client, topic, &found).await.unwrap_or(BATCH_BYTES_MAX).min(BATCH_BYTES_MAX);
         let partitions = leaders_of(&found);
@@ -160,7 +160,7 @@ impl TopicProducer {
         if !(0..self.partitions()).contains(&partition) {
             self.flush().await?;
             let has = counted(self.partitions(), "partition");
-            let why = format!("there is no partition {partition}: topic {} has {has}", self.topic);
+            let why = format!("partition {partition} does not exist: topic {} has {has}", self.topic);
             return Err(self.failure.insert(ProduceFailure { line, why, stored_later: 0, in_doubt: 0 }).clone());
         }
         let held_bytes = self.open.get(&partition).map_or(0, |(batch, _)| batch.size_bytes());
@@ -254,12 +254,13 @@ impl ProduceFailure {
     pub fn sentence(&self, stored: u64) -> String {
         let were = |count: u64| format!("{} {}", counted(count, "record"), if count == 1 { "was" } else { "were" });
         let before = were(stored.saturating_sub(self.stored_later));
-        let mut sentence = format!("line {}: {}. {before} stored before it", self.line, self.why.trim_end_matches('.'));
+        let mut sentence =
+            format!("line {}: {}. {before} written before this line", self.line, self.why.trim_end_matches('.'));
         if self.stored_later > 0 {
-            sentence += &format!(", and {} from later lines in other partitions", grouped(self.stored_later));
+            sentence += &format!(", plus {} from later lines in other partitions", grouped(self.stored_later));
         }
         if self.in_doubt > 0 {
-            sentence += &format!("; {} more may be stored, but no answer says so", grouped(self.in_doubt));
+            sentence += &format!("; {} more may have been written without an acknowledgement", grouped(self.in_doubt));
         }
         sentence
     }
@@ -312,7 +313,7 @@ impl ProducerRound {
         let (line, mut why) = (batch.lines[0], String::from(error.clone()));
         if error.code() == ErrorCode::MessageTooLarge {
             let bytes = counted(batch.bytes.len(), "byte");
-            why = format!("{why}: the record takes {bytes}, which is more than max.message.bytes of the topic");
+            why = format!("{why}: the record is {bytes}, which exceeds the topic's max.message.bytes");
         }
         match self.on_refusal {
             Some(report) if is_fault_of_records(error.code()) => report(line, &why),

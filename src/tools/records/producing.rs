@@ -27,7 +27,8 @@ pub async fn produce_lines(
     stop: &StopRequest,
 ) -> Result<(), String> {
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
-    env.thread("input", move || read_ahead(input, &sender)).map_err(|error| format!("cannot read: {error}"))?;
+    env.thread("input", move || read_ahead(input, &sender))
+        .map_err(|error| format!("cannot read the input: {error}"))?;
     let pushed = push_lines(producer, format, pieces, stop).await;
     // A record that the broker refuses stands before a line that cannot be read.
     producer.flush().await.and(pushed).map_err(|failure| failure.sentence(producer.stored()))
@@ -48,7 +49,7 @@ async fn push_lines(
         let piece = match stop.unless_made(pieces.recv()).await {
             Some(Some(Ok(piece))) => piece,
             Some(Some(Err(error))) => return Err(at(lines.number() + 1, format!("cannot read the input: {error}"))),
-            Some(None) | None => return Err(at(lines.number() + 1, "the command was stopped".into())),
+            Some(None) | None => return Err(at(lines.number() + 1, "interrupted".into())),
         };
         lines.feed(&piece);
         while let Some(line) = lines.next_line() {
@@ -57,8 +58,8 @@ async fn push_lines(
                 && matches!(format.meaning, LineMeaning::Json { .. })
             {
                 let has = counted(producer.partitions(), "partition");
-                let why = format!("it names partition {partition}, and the topic has {has}");
-                return Err(at(lines.number(), format!("{why}; --ignore-partitions places records by their keys")));
+                let why = format!("partition {partition} does not exist: the topic has {has}");
+                return Err(at(lines.number(), format!("{why}; use --ignore-partitions to partition records by key")));
             }
             producer.push(lines.number(), &record).await?;
         }

@@ -64,7 +64,7 @@ impl RangePlan {
             }
             if let Some(missing) = self.partitions.iter().find(|index| topic.partition(**index).is_none()) {
                 let has = counted(topic.partitions.len(), "partition");
-                return Err(format!("there is no partition {missing}: topic {} has {has}", topic.name));
+                return Err(format!("partition {missing} does not exist: topic {} has {has}", topic.name));
             }
             let indexes = topic.partitions.iter().map(|partition| partition.index);
             let chosen = indexes.filter(|index| self.partitions.is_empty() || self.partitions.contains(index));

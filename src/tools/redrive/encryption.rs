@@ -24,7 +24,7 @@ impl EncryptedTopics {
         for source in sources {
             if self.has(client, source).await? && !self.has(client, target).await? {
                 return Ok(Some(format!(
-                    "{source} is encrypted and {target} is not, or you lack DescribeConfigs on it: set \
+                    "{source} is encrypted but {target} is not (or you lack DescribeConfigs on it): set \
                      ottla.encrypt=true on {target}"
                 )));
             }

@@ -71,7 +71,7 @@ pub fn letters(fetched: FetchedBatches, from: Offset) -> Result<(Vec<Letter>, Of
         match full_at.map_err(failed)? {
             Some(offset) if letters.is_empty() => {
                 let most = DECODED_BYTES_MAX >> 20;
-                return Err(format!("offset {offset}: the record has more than {most} MiB or {HEADERS_MAX} headers"));
+                return Err(format!("offset {offset}: the record exceeds {most} MiB or {HEADERS_MAX} headers"));
             }
             Some(next) => return Ok((letters, next)),
             None => {}
@@ -94,7 +94,7 @@ mod tests {
         let fetched = || FetchedBatches { records: records.clone(), ..FetchedBatches::default() };
         let read = |from| letters(fetched(), from).map(|(letters, next)| (letters.len(), next));
         assert_eq!(read(0), Ok((1, 1)));
-        assert!(read(1).unwrap_err().starts_with("offset 1: the record has more than"));
+        assert!(read(1).unwrap_err().starts_with("offset 1: the record exceeds"));
     }
 
     #[test]

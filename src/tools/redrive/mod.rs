@@ -92,10 +92,10 @@ pub async fn run(
     let (client, mut noted) = (KafkaClient::new(connector, plan.bootstrap.clone(), "ottla-redrive"), env.now());
     let mut watch = |RedriveProgress { looked_at, total, sent, is_first_run }| {
         if looked_at == 0 && is_first_run && !plan.again && total > 0 {
-            note(&format!("group {} remembers no earlier run: beginning with the first record", plan.memory));
+            note(&format!("group {} has no progress from an earlier run: starting from the first record", plan.memory));
         } else if looked_at > 0 && env.now().duration_since(noted) >= NOTE_EVERY {
             noted = env.now();
-            note(&format!("{looked_at} of {total} records looked at, {sent} sent"));
+            note(&format!("{looked_at} of {total} records scanned, {sent} sent"));
         }
         ControlFlow::Continue(())
     };
@@ -250,8 +250,8 @@ impl RedriveRun<'_> {
         }
         let is_full = || {
             format!(
-                "{}-{partition}: what was left out up to offset {} is too scattered to remember more in group {}: \
-                 send it, or let --memory name another group",
+                "{}-{partition}: too many scattered records were skipped before offset {} to track further progress in \
+                 group {}: redrive the skipped records, or specify another group with --memory",
                 plan.topic, offsets.start, plan.memory
             )
         };
@@ -312,7 +312,7 @@ impl RedriveRun<'_> {
         let plan = self.plan;
         let to = plan.to.as_ref().unwrap_or(&origin.topic);
         if to.is_empty() {
-            return Ok(Some(Err("no header says where they come from: --to can name a topic".into())));
+            return Ok(Some(Err("the headers do not identify the original topic; --to can name a destination".into())));
         }
         let count @ 1.. = self.partition_count(to).await? else {
             return Ok(Some(Err(format!("topic {to} does not exist"))));

@@ -53,13 +53,15 @@ impl OriginalRecords {
         }
         let topic = &origin.topic;
         Ok(match found {
-            None => Err(format!("topic {topic} no longer has them, and they were not copied")),
-            Some(found) if found.is_transactional && self.are_unstable => {
-                Err(format!("topic {topic} has them behind an open transaction: try again when that has ended"))
-            }
+            None => Err(format!(
+                "the original records are no longer in topic {topic}, and the dead-letter records contain no copy"
+            )),
+            Some(found) if found.is_transactional && self.are_unstable => Err(format!(
+                "the original records in topic {topic} are blocked by an open transaction: try again after it completes"
+            )),
             Some(found) if self.is_younger(client, &found, letter).await? => Err(format!(
-                "topic {topic} has records at their offsets that are younger than the dead letters: it was made anew, \
-                 or its producers' timestamps lie in the future"
+                "the records at the original offsets in topic {topic} are newer than the dead-letter records: the \
+                 topic was recreated, or its producers use future timestamps"
             )),
             Some(found) => Ok(found),
         })

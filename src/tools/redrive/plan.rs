@@ -81,7 +81,10 @@ impl Filter {
         let names = |wanted: &[String], name: &str| wanted.is_empty() || wanted.iter().any(|one| one == name);
         let may_pick = names(&self.origins, &origin.topic) && origin.error.contains(&self.error);
         if may_pick && !self.readers.is_empty() && origin.reader.is_empty() {
-            return Err("no header names their group, so --group cannot pick them: --from can".into());
+            return Err(
+                "the headers do not identify the consumer group, so --group cannot select these records: use --from"
+                    .into(),
+            );
         }
         Ok(may_pick && names(&self.readers, &origin.reader))
     }

@@ -93,15 +93,15 @@ fn row<'a, T: Default>(rows: &'a mut BTreeMap<String, T>, name: &str) -> &'a mut
 impl fmt::Display for RedriveReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if self.topics.is_empty() {
-            return f.write_str("There is nothing to send back.");
+            return f.write_str("There are no records to redrive.");
         }
         let width = self.topics.keys().map(String::len).max().unwrap_or(0).max("FROM TOPIC".len());
         let sent = if self.is_dry_run { "TO SEND" } else { "SENT" };
-        write!(f, "{:width$} {sent:>10} {:>10} {:>10}", "FROM TOPIC", "LEFT OUT", "REFUSED")?;
+        write!(f, "{:width$} {sent:>10} {:>10} {:>10}", "FROM TOPIC", "SKIPPED", "REJECTED")?;
         for (topic, LetterCounts { sent, left_out, refused }) in &self.topics {
             let topic = printable(topic);
             write!(f, "\n{topic:width$} {sent:>10} {left_out:>10} {refused:>10}")?;
         }
-        self.reasons.iter().try_for_each(|(why, count)| write!(f, "\n{count} refused: {}", printable(why)))
+        self.reasons.iter().try_for_each(|(why, count)| write!(f, "\n{count} rejected: {}", printable(why)))
     }
 }

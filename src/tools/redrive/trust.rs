@@ -58,7 +58,8 @@ impl TrustedOrigins {
         let objection = self.of_todays_writers(client, plan, (topic, usage)).await?;
         let earlier = self.suspect_before.get(&partition).map_or(0, |[earlier, _]| *earlier);
         let is_suspect = offset < earlier && !plan.filter.origins.iter().any(|named| named == topic);
-        Ok(objection.or(is_suspect.then(|| forgery("an earlier run found a writer that lacked access", topic, usage))))
+        Ok(objection.or(is_suspect
+            .then(|| forgery("an earlier run found a producer without the required permissions", topic, usage))))
     }
 
     async fn of_todays_writers(
@@ -73,7 +74,7 @@ impl TrustedOrigins {
         };
         let is = |key: &str, value: &str| settings.get(key).is_some_and(|it| it == value);
         if INTERNAL_PREFIXES.iter().any(|prefix| topic.starts_with(prefix)) || is("ottla.registry.topic", topic) {
-            let why = format!("their headers name the internal topic {topic}");
+            let why = format!("the headers refer to internal topic {topic}");
             return Ok(Some(OriginObjection { why, allows_copies: false, is_of_a_writer: false }));
         } else if plan.filter.origins.iter().any(|named| named == topic) {
             return Ok(None);
@@ -89,7 +90,7 @@ impl TrustedOrigins {
                 let has_roles = rules.iter().flatten().any(|rule| role_of(&rule.principal).is_some());
                 let writer = stranger(&rules, &if has_roles { memberships(client).await? } else { Vec::new() }, usage);
                 let lack = match usage {
-                    OriginUse::Destination => format!("not to {topic}, which does not have these records"),
+                    OriginUse::Destination => format!("not to {topic}, which does not contain these records"),
                     _ => format!("has no access to {topic}"),
                 };
                 writer.map(|writer| format!("{writer} can write to {}, but {lack}", plan.topic))
@@ -110,7 +111,7 @@ impl TrustedOrigins {
 }
 
 fn forgery(why: &str, topic: &str, usage: OriginUse) -> OriginObjection {
-    let why = format!("their headers may be forged: {why}. Confirm it with --from {topic}");
+    let why = format!("the headers may be forged: {why}. Confirm the topic with --from {topic}");
     OriginObjection { why, allows_copies: usage == OriginUse::Destination, is_of_a_writer: true }
 }
 

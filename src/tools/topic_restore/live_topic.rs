@@ -51,17 +51,18 @@ impl LiveTopic<'_> {
         if let Err(error) = self.client.create_topic(&plan).await
             && error.code() != ErrorCode::TopicAlreadyExists
         {
-            return Err(error.about(format_args!("{name} cannot be created")));
+            return Err(error.about(format_args!("cannot create topic {name}")));
         }
         let code = ErrorCode::UnknownTopicOrPartition;
-        let unknown = || ClientError::Unavailable { code, why: format!("{name} is not known yet") };
+        let unknown =
+            || ClientError::Unavailable { code, why: format!("topic {name} is not in the cluster metadata yet") };
         self.client.retry(|| async { self.describe().await?.ok_or_else(unknown) }).await
     }
 
     /// Gives the topic these settings and no others.
     pub(super) async fn configure(&self, settings: &BTreeMap<String, String>) -> Result<(), ClientError> {
         let set = self.client.set_topic_settings(self.name, settings).await;
-        set.map_err(|error| error.about(format_args!("the settings of {} cannot be set", self.name)))
+        set.map_err(|error| error.about(format_args!("cannot configure topic {}", self.name)))
     }
 
     /// Some whole batches, from the one that holds `from` on.
@@ -79,9 +80,9 @@ impl LiveTopic<'_> {
         let Err(error) = self.client.produce(self.name, partition, batches).await else { return Ok(true) };
         let advice = match error.code() {
             ErrorCode::OffsetOutOfRange => return Ok(false),
-            ErrorCode::InvalidRecord => "its leader must be an Ottla that has restore-topic",
-            ErrorCode::TopicAuthorizationFailed => "this takes the rights Write and Alter",
-            ErrorCode::MessageTooLarge => "--set a larger ottla.max.decompressed.batch.bytes",
+            ErrorCode::InvalidRecord => "the partition leader must run a version of Ottla that supports restore-topic",
+            ErrorCode::TopicAuthorizationFailed => "restoring requires Write and Alter on the topic",
+            ErrorCode::MessageTooLarge => "use --set to increase ottla.max.decompressed.batch.bytes",
             _ => return Err(error.into()),
         };
         Err(format!("{}: {advice}", String::from(error)))
@@ -94,7 +95,9 @@ impl LiveTopic<'_> {
             |code| is_retriable(code) || matches!(code, ErrorCode::PolicyViolation | ErrorCode::OffsetOutOfRange);
         let client = self.client.with_retries(RetryPolicy { is_retriable, ..RetryPolicy::DEFAULT });
         let deleted = client.delete_records(self.name, partition, start).await;
-        deleted.map_err(|error| error.about(format_args!("{}-{partition} cannot start at offset {start}", self.name)))
+        deleted.map_err(|error| {
+            error.about(format_args!("cannot set the start offset of {}-{partition} to {start}", self.name))
+        })
     }
 
     /// Commits offsets for a group without members. They have no leader epoch: those of the new topic begin anew.
@@ -110,8 +113,8 @@ impl LiveTopic<'_> {
         });
         let committed = self.client.commit(group, self.name, &offsets.collect::<Vec<_>>(), None).await;
         committed.map_err(|error| match error.code() {
-            ErrorCode::UnknownMemberId => "it has active members".into(),
-            _ => error.about("its coordinator refuses").into(),
+            ErrorCode::UnknownMemberId => "the group has active members".into(),
+            _ => error.about("the coordinator rejected the commit").into(),
         })
     }
 }

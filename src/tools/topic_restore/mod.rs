@@ -38,8 +38,9 @@ const WHILE_FILLED: [(&str, &str); 3] =
 const DEFAULT_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 
 /// What to do about a topic that clients have created or written to.
-const ADVICE: &str = "Clients create a deleted topic anew unless auto.create.topics.enable=false. Stop the topic's \
-    clients, delete it and run this again; or keep it, and restore under another name with --as";
+const ADVICE: &str = "Clients recreate a deleted topic unless auto.create.topics.enable=false. Stop the topic's \
+                      clients, delete it and run this command again, or keep it and restore under another name with \
+                      --as";
 
 /// What was restored.
 #[derive(Default)]
@@ -103,8 +104,8 @@ impl<'a> TopicRestore<'a> {
         self.live.configure(&backup.settings).await?;
         if let count @ 1.. = self.expired_records {
             self.restored.notes.push(format!(
-                "{count} records are older than retention.ms (7 days unless the topic sets it), and the next retention \
-                 check deletes them. To keep them, set retention.ms=-1 now, or restore with --set retention.ms=-1"
+                "{count} records are older than retention.ms (7 days unless set on the topic) and will be deleted by \
+                 the next retention check. To keep them, set retention.ms=-1 now, or restore with --set retention.ms=-1"
             ));
         }
         self.commit_offsets().await;
@@ -113,7 +114,7 @@ impl<'a> TopicRestore<'a> {
                 let name = self.live.name;
                 self.restored
                     .notes
-                    .push(format!("{name}-{partition}: a producer has written behind what was restored"));
+                    .push(format!("{name}-{partition}: a producer has appended records after the restored ones"));
             }
         }
         Ok(self.restored)
@@ -128,15 +129,16 @@ impl<'a> TopicRestore<'a> {
             None => self.live.create((wanted, replicas), &backup.settings).await?,
         };
         if id == backup.id {
-            return Err(format!(
-                "{name} was not deleted: it is the topic that was backed up. Choose another name with --as"
-            ));
+            return Err(format!("the original topic {name} still exists. Choose another name with --as"));
         }
         if partitions != wanted {
-            return Err(format!("{name} exists with {partitions} partitions, the backup has {wanted}. {ADVICE}"));
+            return Err(format!(
+                "{name} already exists with {partitions} partitions, but the backup has {wanted}. {ADVICE}"
+            ));
         }
         if replication_factor != replicas {
-            let note = format!("{name} has replication factor {replication_factor}, in the backup it has {replicas}");
+            let note =
+                format!("{name} has replication factor {replication_factor}; the backed-up topic had {replicas}");
             self.restored.notes.push(note);
         }
         Ok(())
@@ -146,8 +148,9 @@ impl<'a> TopicRestore<'a> {
     async fn compare(&mut self, partition: PartitionIndex, copy: &LogCopy) -> Result<(Offset, Offset), String> {
         let name = self.live.name;
         let (start, end) = self.live.client.ends(name, partition).await?;
-        let differs =
-            |at: Offset| format!("{name}-{partition} exists, and differs from the backup at offset {at}. {ADVICE}");
+        let differs = |at: Offset| {
+            format!("{name}-{partition} already exists and differs from the backup at offset {at}. {ADVICE}")
+        };
         // Once a partition is whole, compaction may have been at work.
         let compacts = self.backup.settings.get("cleanup.policy").is_some_and(|policy| policy.contains("compact"));
         let may_lack = compacts && end == copy.offsets.end;
@@ -214,7 +217,7 @@ impl<'a> TopicRestore<'a> {
             let fetched = self.live.fetch(partition, from).await?;
             // The log may end after its high watermark for a while.
             if fetched.is_empty() && !backoff.wait().await {
-                return Err(format!("{name}-{partition} does not end at offset {from}, as it should. {ADVICE}"));
+                return Err(format!("{name}-{partition} does not end at the expected offset {from}. {ADVICE}"));
             }
             for (theirs, _) in fetched {
                 if batches.pop_front().is_some_and(|ours| !is_same(&theirs, &ours.header)) {
@@ -258,7 +261,9 @@ impl<'a> TopicRestore<'a> {
                     let offsets: Vec<_> =
                         offsets.iter().map(|(index, (offset, _))| format!("{index}={offset}")).collect();
                     let (why, offsets) = (why.escape_debug(), offsets.join(" "));
-                    self.restored.refused_groups.push(format!("group {group:?} is not set: {why} (it had {offsets})"));
+                    self.restored.refused_groups.push(format!(
+                        "cannot restore offsets for group {group:?}: {why} (offsets in the backup: {offsets})"
+                    ));
                 }
             }
         }

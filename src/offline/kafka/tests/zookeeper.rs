@@ -85,7 +85,7 @@ fn the_metadata_is_the_snapshot_with_the_transactions_behind_it() {
     assert_eq!(image.settings.of(ResourceKind::Topic, "orders")["retention.ms"], "-1");
     let limited: Vec<_> = image.client_quotas.iter().map(|(entity, _)| entity.clone()).collect();
     assert_eq!(limited, [QuotaEntity::UserClient { user: Some("CN=a b".into()), client: None }]);
-    let expected = ["was deleting it", "is encrypted", "1/version-2 is left out", "2/version-2 is left out"];
+    let expected = ["was deleting it", "is encrypted", "1/version-2: the partition", "2/version-2: the partition"];
     assert!(notes.len() == 4 && notes.iter().zip(expected).all(|(note, part)| note.contains(part)), "{notes:?}");
 }
 
@@ -95,11 +95,11 @@ fn what_zookeeper_lacks_is_refused_or_reported() {
     assert!(refusal(9, create("/other", "")).contains("between 0x7 and 0x9 are missing"));
     assert!(refusal(8, create("/migration", "{}")).contains("is migrating"));
     assert!(refusal(8, create("/kafka-acl/Topic/a", "{}")).contains("/kafka/kafka-acl/Topic/a in ZooKeeper"));
-    assert!(refusal(8, create("/cluster/id", r#"{"id":"e"}"#)).contains("has no cluster c"));
+    assert!(refusal(8, create("/cluster/id", r#"{"id":"e"}"#)).contains("cluster c was not found"));
     let of_next_leader = import((1 << 32) + 1, &[create("/other", "")], &[0, 1]).unwrap();
-    assert!(of_next_leader.notes[0].ends_with("a torn tail behind transaction 0x100000001 is left out"));
+    assert!(of_next_leader.notes[0].ends_with("skipped an incomplete write after transaction 0x100000001"));
     let cluster = cluster();
-    cluster.refuses(&[1, 2], "Name the dataDir of one ZooKeeper server");
+    cluster.refuses(&[1, 2], "specify the dataDir of one ZooKeeper server");
     let without_log = cluster.transfer(vec![cluster.dir(2), cluster.path("zookeeper")], &["ottla"], true);
-    assert!(without_log.unwrap_err().contains("Name its dataLogDir"));
+    assert!(without_log.unwrap_err().contains("specify its dataLogDir"));
 }

@@ -23,19 +23,19 @@ pub(super) async fn find_groups(
     expiring: &ExpiringLogs,
     report: &mut MoveReport,
 ) {
-    let versions = report.told("the served versions", client.versions(Destination::Any).await);
+    let versions = report.told("supported API versions", client.versions(Destination::Any).await);
     if versions.as_ref().is_some_and(|versions| !versions.contains_key(&DESCRIBE_PRODUCERS)) {
-        report.find(OLD_SOURCE, "it does not serve DescribeProducers");
+        report.find(OLD_SOURCE, "it does not support DescribeProducers");
     }
     let old_fetch = versions.and_then(|versions| Some(*versions.get(&FETCH)?.start()));
     let old_fetch = old_fetch.filter(|oldest| *oldest < FETCH_VERSION_MIN);
     if let Some(oldest) = old_fetch {
-        report.find(OLD_VERSIONS, format!("such as Fetch {oldest}"));
+        report.find(OLD_VERSIONS, format!("for example, Fetch v{oldest}"));
     }
     let groups = match client.list_groups().await {
         Ok(groups) => Vec::from_iter(groups.into_iter().filter(|group| chosen.has(&group.id))),
         Err(error) => {
-            report.lacks("the list of groups", error.code());
+            report.lacks("group list", error.code());
             return;
         }
     };
@@ -51,8 +51,7 @@ pub(super) async fn find_groups(
             }
         }
         if old_fetch.is_some() {
-            for group in report.told("the members of groups", client.describe_groups(groups).await).unwrap_or_default()
-            {
+            for group in report.told("group members", client.describe_groups(groups).await).unwrap_or_default() {
                 for member in group.members.iter().filter(|member| member.client_id == "sarama") {
                     report.find_at(OLD_CLIENTS, format!("group {}", group.listing.id), &member.client_host);
                 }
@@ -70,7 +69,7 @@ pub(super) async fn find_users(
 ) {
     let users = report.told("SCRAM users", source.describe_users(None).await).unwrap_or_default();
     let of_target = match target.filter(|_| !users.is_empty()) {
-        Some(target) => report.told("SCRAM users of the target", target.describe_users(None).await),
+        Some(target) => report.told("SCRAM users on the target", target.describe_users(None).await),
         None => None,
     };
     let logins =
@@ -85,7 +84,9 @@ pub(super) async fn find_users(
     }
     match source.token_owners().await {
         Ok(owners) if !owners.is_empty() => owners.iter().for_each(|owner| report.find_at(TOKENS, "owners", owner)),
-        _ if has_token_secret => report.find_at(TOKENS, "owners", "tokens are enabled, and this login is shown none"),
+        _ if has_token_secret => {
+            report.find_at(TOKENS, "owners", "tokens are enabled, but none are visible to this user")
+        }
         Ok(_) => {}
         Err(error) => {
             use ErrorCode::{DelegationTokenAuthDisabled, DelegationTokenRequestNotAllowed};

@@ -43,7 +43,7 @@ pub async fn run(
 ) -> Result<MoveReport, String> {
     let (source, target) = (&source.with_retries(RETRIES), target.map(|target| target.with_retries(RETRIES)));
     let read = async |side: &str, client: &KafkaClient| {
-        TopicInventory::read(client, topics).await.map_err(|error| format!("the {side}: {}", String::from(error)))
+        TopicInventory::read(client, topics).await.map_err(|error| format!("{side} cluster: {}", String::from(error)))
     };
     let inventory = read("source", source).await?;
     inventory.check_choice(topics)?;
@@ -61,7 +61,7 @@ pub async fn run(
         target::find([source, target], [&inventory, &theirs], &mut report).await;
         if let Some(broker) = theirs.cluster.brokers.first() {
             let described = target.describe_configs(&ConfigResource::Broker(broker.id)).await;
-            target_settings = report.told("the settings of the target", described).flatten().unwrap_or_default();
+            target_settings = report.told("target broker settings", described).flatten().unwrap_or_default();
         }
     }
     let retentions = judge_topics(source, &inventory, &mut report).await;
@@ -88,23 +88,23 @@ pub async fn run(
 fn judge_service(inventory: &TopicInventory, report: &mut MoveReport) {
     let is_at = |domain| inventory.cluster.brokers.iter().any(|broker| broker.host.ends_with(domain));
     if inventory.cluster.id.starts_with("lkc-") || is_at(".confluent.cloud") {
-        report.find(HOSTED_RIGHTS, "role bindings and API keys of Confluent Cloud");
+        report.find(HOSTED_RIGHTS, "Confluent Cloud role bindings and API keys");
     }
     if is_at(".servicebus.windows.net") {
-        report.find(HOSTED_RIGHTS, "shared access policies and roles of Azure Event Hubs");
+        report.find(HOSTED_RIGHTS, "Azure Event Hubs shared access policies and roles");
     }
 }
 
 /// Notes that the source was reached with IAM authentication.
 pub fn note_iam(report: &mut MoveReport) {
-    report.find(HOSTED_RIGHTS, "IAM policies of Amazon MSK");
+    report.find(HOSTED_RIGHTS, "Amazon MSK IAM policies");
 }
 
 /// Counts ACLs and quotas. False if the source is known to have no authorizer.
 async fn count_rights(source: &KafkaClient, scope: &MigrationScope, report: &mut MoveReport) -> bool {
     match source.describe_quotas().await {
         Err(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
-            report.find(DENIED, "DescribeConfigs on the cluster, for quotas and the settings of groups");
+            report.find(DENIED, "DescribeConfigs on the cluster, for quotas and group settings");
         }
         quotas => report.quotas = report.told("quotas", quotas).map(|quotas| quotas.len()),
     }
@@ -117,7 +117,7 @@ async fn count_rights(source: &KafkaClient, scope: &MigrationScope, report: &mut
             report.acls = Some(acls.iter().filter(|acl| !is_cluster_fence(acl)).count());
         }
         Err(error) if error.code() == ErrorCode::UnsupportedVersion => {
-            report.find(HOSTED_RIGHTS, "the source does not serve DescribeAcls");
+            report.find(HOSTED_RIGHTS, "the source does not support DescribeAcls");
             report.acls = Some(0);
         }
         Err(error) if error.code() == ErrorCode::SecurityDisabled => {
@@ -125,7 +125,7 @@ async fn count_rights(source: &KafkaClient, scope: &MigrationScope, report: &mut
             return false;
         }
         Err(error) => {
-            report.lacks("Describe on the cluster, for ACLs and the list of all groups", error.code());
+            report.lacks("Describe on the cluster, to list ACLs and all groups", error.code());
         }
     }
     true
@@ -169,7 +169,7 @@ async fn judge_brokers(
     let mut last = Vec::new();
     for broker in inventory.cluster.brokers.iter().map(|broker| ConfigResource::Broker(broker.id)) {
         let described = source.describe_configs(&broker).await;
-        if let Some(described) = report.told("settings, plugins and super users of brokers", described).flatten() {
+        if let Some(described) = report.told("broker settings, plugins and super users", described).flatten() {
             settings::judge_broker(report, &broker.to_string(), &described, of_target);
             last = described;
         }

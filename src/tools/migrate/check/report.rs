@@ -78,7 +78,9 @@ impl MoveReport {
         use ErrorCode::{ClusterAuthorizationFailed, GroupAuthorizationFailed, TopicAuthorizationFailed};
         match code {
             TopicAuthorizationFailed | GroupAuthorizationFailed | ClusterAuthorizationFailed => self.find(DENIED, what),
-            ErrorCode::UnsupportedVersion => self.find(UNCHECKED, format!("{what}: the source lacks that API")),
+            ErrorCode::UnsupportedVersion => {
+                self.find(UNCHECKED, format!("{what}: the source does not support this API"))
+            }
             _ => self.find(UNREADABLE, format!("{what} ({code})")),
         }
     }
@@ -94,11 +96,12 @@ impl MoveReport {
 
     fn time(&self) -> String {
         let (Some(copy_ms), Some(rate)) = (self.copy_ms, self.rate) else {
-            let why = if self.bytes.is_some() { "nothing could be read; give --rate" } else { "the size is unknown" };
+            let why =
+                if self.bytes.is_some() { "no records could be read; specify --rate" } else { "the size is unknown" };
             return if self.bytes == Some(0) { "none: the topics are empty".into() } else { format!("unknown: {why}") };
         };
-        let origin = rate.sample_bytes.map_or("the rate of --rate".into(), |bytes| {
-            format!("at which this machine has read {}; the target may be slower", byte_size(bytes))
+        let origin = rate.sample_bytes.map_or("as specified by --rate".into(), |bytes| {
+            format!("measured by reading {} on this machine; the target may be slower", byte_size(bytes))
         });
         format!("about {} at {}/s, {origin}", time_span(copy_ms), byte_size(rate.bytes_per_second))
     }
@@ -106,21 +109,25 @@ impl MoveReport {
 
 impl fmt::Display for MoveReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let known = |count: Option<usize>, noun| count.map_or(format!("unknown {noun}s"), |count| counted(count, noun));
+        let known = |count: Option<usize>, noun| {
+            count.map_or(format!("an unknown number of {noun}s"), |count| counted(count, noun))
+        };
         writeln!(f, "Source  cluster {}, {}", printable(&self.cluster_id), counted(self.brokers, "broker"))?;
         let (topics, partitions) = (counted(self.topics, "topic"), counted(self.partitions, "partition"));
         let others = [known(self.groups, "group"), known(self.acls, "ACL"), known(self.quotas, "quota")].join(", ");
-        writeln!(f, "Moves   {topics} with {partitions} and {}, {others}", counted(self.offsets, "offset"))?;
+        writeln!(f, "Scope   {topics} with {partitions} and {}, {others}", counted(self.offsets, "offset"))?;
         match self.bytes.zip(self.bytes_with_replicas) {
-            Some((once, all)) => writeln!(f, "Size    {}, and {} with all replicas", byte_size(once), byte_size(all))?,
+            Some((once, all)) => {
+                writeln!(f, "Size    {} ({} including all replicas)", byte_size(once), byte_size(all))?
+            }
             None => writeln!(f, "Size    unknown")?,
         }
         writeln!(f, "Time    {}\n", self.time())?;
         self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
         let tasks = counted(self.count(FindingLevel::Task), "task");
         match self.count(FindingLevel::Blocker) {
-            0 => write!(f, "Nothing that was checked blocks the move; {tasks} before the stop."),
-            blockers => write!(f, "The move is blocked: {}, and {tasks}.", counted(blockers, "blocker")),
+            0 => write!(f, "The checks found no blockers; {tasks} to complete before cutover."),
+            blockers => write!(f, "The migration is blocked: {} and {tasks}.", counted(blockers, "blocker")),
         }
     }
 }
@@ -139,9 +146,9 @@ impl fmt::Display for MoveFinding {
             writeln!(f, "          {}", printable(&line))?;
         }
         if self.items.len() > ITEMS_MAX {
-            writeln!(f, "          and {} more, which --json lists", self.items.len() - ITEMS_MAX)?;
+            writeln!(f, "          and {} more (see --json)", self.items.len() - ITEMS_MAX)?;
         }
-        wrapped(f, "  cure", cure)
+        wrapped(f, "  fix", cure)
     }
 }
 

@@ -43,7 +43,7 @@ impl ExpiringLogs {
         let times = by_time.map(|(name, _, rules)| (name.clone(), now_ms.saturating_sub(rules.retention_ms).max(0)));
         let (mut young, mut found) = (client.offsets_at(&times.collect(), Visible::Everything).await, BTreeMap::new());
         for (name, log, rules) in limited() {
-            let first_young = young.remove(name).and_then(|offset| report.told("the age of records", offset));
+            let first_young = young.remove(name).and_then(|offset| report.told("record timestamps", offset));
             // -1 says that no record is that young.
             let first_young = first_young.map_or(log.start, |offset| if offset < 0 { log.end } else { offset });
             let sizes = inventory.sizes.iter().flat_map(BTreeMap::values).filter_map(|sizes| sizes.get(name));
@@ -64,20 +64,20 @@ impl ExpiringLogs {
         for (name, commit) in commits {
             let Some(forecast) = self.0.get(name).filter(|it| it.offsets.contains(&commit.offset)) else { continue };
             let unread = counted(forecast.unread(commit.offset), "record");
-            let item = format!("{} keeps them in {}", forecast.remedy(), name.topic);
-            report.find_at(EXPIRING, item, format_args!("group {group} loses {unread} of {name}"));
+            let item = format!("set {} on {}", forecast.remedy(), name.topic);
+            report.find_at(EXPIRING, item, format_args!("group {group} would lose {unread} in {name}"));
         }
     }
 
     /// Reports the partitions of topics that no group has made a blocker.
     pub(super) fn finish(self, report: &mut MoveReport) {
         for (name, forecast) in self.0 {
-            let item = format!("{} keeps them in {}", forecast.remedy(), name.topic);
+            let item = format!("set {} on {}", forecast.remedy(), name.topic);
             if !report.findings.iter().any(|it| it.rule == EXPIRING && it.items.contains_key(&item)) {
                 report.find_at(
                     EXPIRING_READ,
                     item,
-                    format_args!("{} of {name}", counted(forecast.unread(0), "record")),
+                    format_args!("{} in {name}", counted(forecast.unread(0), "record")),
                 );
             }
         }

@@ -32,94 +32,109 @@ macro_rules! rules {
 }
 
 rules! {
-    DENIED Blocker "denied" "The login may not read all that the mirror needs",
-        "Allow it Describe, Read and DescribeConfigs on the topics, and Describe and DescribeConfigs on the groups \
-         and on the cluster. Or leave the topics out with --exclude.";
-    UNREADABLE Blocker "unreadable" "The source cannot serve all that is to move",
-        "Bring its brokers and partitions back, and check again. Or leave the topics out with --exclude.";
+    DENIED Blocker "denied" "The user is not authorized to read everything that the mirror needs",
+        "Grant it Describe, Read and DescribeConfigs on the topics, and Describe and DescribeConfigs on the groups and \
+         the cluster. Or skip the topics with --exclude.";
+    UNREADABLE Blocker "unreadable" "Some of the data to migrate is unavailable on the source",
+        "Bring the brokers and partitions back online and run the check again. Or skip the topics with --exclude.";
     HANGING Blocker "hanging-transaction"
-        "Transactions hang: they hold read_committed consumers back, and the stop would wait for them for ever",
-        "Abort each at the source: kafka-transactions.sh abort --topic TOPIC --partition N --start-offset OFFSET.";
+        "Hanging transactions block read_committed consumers, and the cutover would wait for them forever",
+        "Abort each one on the source: kafka-transactions.sh abort --topic TOPIC --partition N --start-offset OFFSET.";
     SECURITY_PLUGIN Blocker "security-plugin"
-        "Java classes decide who may log in or do what, and Ottla cannot run them",
-        "Use what is built in: ACLs, ssl.principal.mapping.rules, and PLAIN, SCRAM, OAUTHBEARER or certificates.";
-    ONLY_KERBEROS Blocker "only-kerberos" "Kerberos is the only SASL mechanism, and Ottla has no Kerberos",
-        "Enable SCRAM or OAUTHBEARER at the source, and change the clients to it first.";
-    CLASH Blocker "topic-clash" "The target has other topics of the same names",
-        "Delete them at the target, or leave them out with --exclude.";
-    NO_AUTHORIZER Blocker "no-authorizer" "The source has ACLs, and the target would allow everything",
+        "Authentication or authorization uses Java plugins, which Ottla cannot run",
+        "Use the built-in alternatives: ACLs, ssl.principal.mapping.rules, and PLAIN, SCRAM, OAUTHBEARER or client \
+         certificates.";
+    ONLY_KERBEROS Blocker "only-kerberos" "Kerberos is the only SASL mechanism, and Ottla does not support it",
+        "Enable SCRAM or OAUTHBEARER on the source and switch the clients to it first.";
+    CLASH Blocker "topic-clash" "The target already has different topics with the same names",
+        "Delete them on the target, or skip them with --exclude.";
+    NO_AUTHORIZER Blocker "no-authorizer"
+        "The source has ACLs, but the target has no authorizer and would allow all requests",
         "Start the target with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer.";
     EXPIRING Blocker "unread-records-expire"
-        "Retention would delete unread records after the move: Kafka deletes whole segments, Ottla 1 MiB at a time",
-        "Give each topic the named setting at the source, or let its groups catch up, or delete unused groups.";
-    LOST_ENCRYPTION Blocker "lost-encryption" "The source encrypts these topics, and the target has no root key",
-        "Set ottla.encryption.root.key at the target. For plaintext copies, add ottla.encrypt to the mirror's \
-         topic.properties.exclude.";
+        "Retention would delete unconsumed records after the migration: Kafka deletes whole segments, but Ottla \
+         deletes 1 MiB at a time",
+        "Apply the listed setting to each topic on the source, let the groups catch up, or delete unused groups.";
+    LOST_ENCRYPTION Blocker "lost-encryption" "The source encrypts these topics, but the target has no root key",
+        "Set ottla.encryption.root.key on the target. To store the copies in plaintext, add ottla.encrypt to the \
+         mirror's topic.properties.exclude.";
 
-    HOSTED_RIGHTS Task "hosted-permissions" "These permissions are not Kafka ACLs, so they do not move",
-        "Create users and ACLs for the applications at the target (`ottla users`, `ottla acls`). A hosted service also \
-         encrypts its disks; at the target that needs ottla.encrypt.";
-    UNCHECKED Task "unchecked" "Not everything could be checked",
-        "Check again with a login that may read it, or look it up by hand.";
+    HOSTED_RIGHTS Task "hosted-permissions" "These permissions are not Kafka ACLs and are not migrated",
+        "Create users and ACLs for your applications on the target (`ottla users`, `ottla acls`). Hosted services also \
+         encrypt their disks; for encryption at rest on the target, set ottla.encrypt.";
+    UNCHECKED Task "unchecked" "Some items could not be checked",
+        "Run the check again as a user that is authorized to read them, or check them manually.";
     OLD_SOURCE Task "old-source" "The source is older than Kafka 2.8, or is not Kafka",
-        "Try the mirror with one topic, and prove it with `ottla migrate compare`.";
-    USERS Task "scram-users" "SCRAM users do not move, because no API tells their keys",
-        "Create each at the target with its password (`ottla users`). `ottla import` takes them from Kafka's disks.";
-    MISSING_USERS Task "missing-users" "SCRAM users of the source cannot log in at the target",
-        "Create each there with its password and mechanism (`ottla users`).";
-    TOKENS Task "delegation-tokens" "Delegation tokens do not move",
-        "Set delegation.token.secret.key at the target, and let their owners create new tokens there.";
-    SUPER_USERS Task "super-users" "Super users are a setting of the brokers, and no ACLs",
+        "Test the mirror with one topic and verify the result with `ottla migrate compare`.";
+    USERS Task "scram-users" "SCRAM users are not migrated, because no API exposes their credentials",
+        "Create each user with its password on the target (`ottla users`). Alternatively, `ottla import` reads the \
+         credentials from Kafka's disks.";
+    MISSING_USERS Task "missing-users" "These SCRAM users of the source cannot authenticate on the target",
+        "Create each user on the target with the same password and mechanism (`ottla users`).";
+    TOKENS Task "delegation-tokens" "Delegation tokens are not migrated",
+        "Set delegation.token.secret.key on the target and have the owners create new tokens there.";
+    SUPER_USERS Task "super-users" "Super users are a broker setting, not ACLs, and are not migrated",
         "Copy super.users from the source's server.properties to the target's.";
-    KERBEROS Task "kerberos" "Clients may log in with Kerberos, which Ottla does not have",
-        "Change those clients to one of the other mechanisms first.";
-    PLUGIN Task "plugin" "The brokers run Java classes, which Ottla cannot run",
-        "Leave these settings out at the target. ACLs, quotas and /metrics may replace what the classes do.";
-    TIERED Task "tiered-storage" "Tiered storage is on, and Ottla has a tier of its own: it does not read Kafka's",
-        "The mirror copies the remote tier through the brokers: add it to the size and the time, which count only \
-         their disks. Ottla's disks must hold all of it: a copy is uploaded only after its mirror has stopped, with \
-         ottla.tier.url and remote.storage.enable.";
-    BROKER_SETTINGS Task "broker-settings" "Settings of brokers do not move, and the target may have other values",
-        "Put those that you want to keep into the target's server.properties.";
-    REFUSED_VALUE Task "refused-value" "Ottla refuses these values, so its own defaults would hold",
-        "Change them at the source to values that `ottla docs configuration` allows.";
+    KERBEROS Task "kerberos" "Some clients may authenticate with Kerberos, which Ottla does not support",
+        "Switch those clients to another SASL mechanism first.";
+    PLUGIN Task "plugin" "The brokers use Java plugins, which Ottla cannot run",
+        "Omit these settings on the target. ACLs, quotas and /metrics may be able to replace the plugins.";
+    TIERED Task "tiered-storage"
+        "The source uses tiered storage; Ottla has its own tiered storage and cannot read Kafka's",
+        "The mirror copies remote data through the brokers, so add it to the size and time estimates, which cover only \
+         local disks. Ottla's disks must be able to hold all of it: a mirrored topic is uploaded only after the \
+         cutover, and only with ottla.tier.url and remote.storage.enable set.";
+    BROKER_SETTINGS Task "broker-settings" "Broker settings are not migrated, and the target's values may differ",
+        "Add the settings that you want to keep to the target's server.properties.";
+    REFUSED_VALUE Task "refused-value" "Ottla rejects these values, so its defaults would apply",
+        "Change them on the source to values that Ottla accepts (see `ottla docs configuration`).";
     SHARE_GROUPS Task "share-groups"
-        "Of a share group with lag only the start offsets move: records completed after them are delivered again",
-        "Stop the producers, and let the groups acknowledge all records before the stop. Before Kafka 4.2, a source \
-         reports no lag, and that does not help.";
-    LONG_TRANSACTION Task "open-transaction" "Transactions stay open, and the source does not tell whether they hang",
-        "Check again later. One that is still open at the same offset after transaction.max.timeout.ms hangs.";
+        "Only the start offsets of share groups are migrated: if a group has lag, records that it completed beyond \
+         those offsets are redelivered",
+        "Stop the producers and let the groups acknowledge all records before the cutover. This does not help if the \
+         source is older than Kafka 4.2, because it does not report share group lag.";
+    LONG_TRANSACTION Task "open-transaction"
+        "Some transactions are still open, and the source cannot report whether they are hanging",
+        "Run the check again later. A transaction is hanging if it is still open at the same offset after \
+         transaction.max.timeout.ms.";
     OLD_CLIENTS Task "old-clients"
-        "Members of groups have the client id of sarama, whose older releases ask for request versions that Kafka 4 \
-         and Ottla have dropped",
-        "Set ottla.old.request.versions.enable=true at the target. Without it, sarama 1.38 never commits an offset, \
-         whatever its Config.Version.";
+        "Some group members have the client ID sarama; older sarama releases use API versions that Kafka 4 and Ottla \
+         have dropped",
+        "Set ottla.old.request.versions.enable=true on the target. Without it, sarama 1.38 never commits offsets, \
+         regardless of its Config.Version.";
 
     OLD_VERSIONS Note "old-request-versions"
-        "The source serves request versions that Kafka 4 and Ottla have dropped; no API tells whether clients use them",
-        "From Kafka 3.7 on, see the JMX metric DeprecatedRequestsPerSec; before, RequestsPerSec by version. \
-         ottla.old.request.versions.enable serves most of them.";
-    OLD_FORMATS Note "old-formats" "Records have the formats v0 or v1; only the first of each partition was looked at",
-        "The mirror converts them to v2 at the same offsets. Clients older than Kafka 0.11 cannot read that.";
-    LEFT_OUT Note "settings-left-out" "The mirror leaves these settings of topics out",
-        "If Ottla has one that you need (`ottla docs configuration`), set it after the stop with `ottla configs`.";
-    INHERITED Note "inherited-settings" "Topics have values from the source's brokers that are not Ottla's defaults",
-        "The mirror sets them on each topic where the target's default differs. For topics that are created after the \
-         stop, set the target's defaults.";
+        "The source supports API versions that Kafka 4 and Ottla have dropped; no API reports whether clients use them",
+        "Check the JMX metric DeprecatedRequestsPerSec (Kafka 3.7 or later) or RequestsPerSec by version (earlier \
+         releases). ottla.old.request.versions.enable turns most of these versions back on.";
+    OLD_FORMATS Note "old-formats"
+        "Some records use message format v0 or v1; only the first batch of each partition was checked",
+        "The mirror converts them to v2 and preserves their offsets. Clients older than Kafka 0.11 cannot read v2.";
+    LEFT_OUT Note "settings-left-out" "The mirror does not copy these topic settings",
+        "If you need one and Ottla supports it (`ottla docs configuration`), set it with `ottla configs` after the \
+         cutover.";
+    INHERITED Note "inherited-settings"
+        "Topics inherit values from the source's brokers that differ from Ottla's defaults",
+        "The mirror sets them on each topic if the target's default differs. For topics created after the cutover, \
+         change the target's defaults.";
     NO_EFFECT Note "no-effect" "These settings have no effect in Ottla",
-        "`ottla docs configuration` says why, for each that Ottla knows.";
+        "For the settings that Ottla recognizes, `ottla docs configuration` explains why.";
     FUTURE_TIMESTAMPS Note "future-timestamps"
-        "Like Kafka 4, Ottla refuses a new record whose timestamp is more than an hour ahead of its clock",
-        "If producers send such records, raise log.message.timestamp.after.max.ms at the target.";
-    EXCLUDED Note "excluded-topics" "These topics are excluded, and stay behind",
-        "To move them, give another --exclude here, and the same patterns as topics.exclude in the mirror's settings.";
+        "Like Kafka 4, Ottla rejects new records with timestamps more than one hour in the future",
+        "If producers send such records, increase log.message.timestamp.after.max.ms on the target.";
+    EXCLUDED Note "excluded-topics" "These topics are excluded and will not be migrated",
+        "To migrate them, change --exclude here and use the same patterns for topics.exclude in the mirror's settings.";
     EXPIRING_READ Note "records-expire"
-        "Retention will delete about so many records after the move. No group has yet to read them",
-        "To keep them, give each topic the named setting at the source.";
+        "Retention will delete approximately this many records after the migration. No group is still waiting to \
+         consume them",
+        "To keep them, apply the listed setting to each topic on the source.";
     FENCES Note "fences" "These ACLs deny Write to all users",
-        "The mirror copies one that is older than itself, unless it is for all topics. Any other is a fence.";
-    MIRRORED Note "already-there" "The target has these topics with the source's ids: they were mirrored or imported",
-        "`ottla migrate compare` tells whether they are complete.";
-    FEWER_REPLICAS Task "fewer-replicas" "Topics have more replicas than the target has brokers, and get fewer",
-        "Add brokers first, or raise the factor later with `ottla balance --replication-factor`.";
+        "The mirror copies such an ACL only if it predates the mirror and does not cover all topics. Any other is \
+         treated as a write fence for the cutover.";
+    MIRRORED Note "already-there"
+        "These topics already exist on the target with the same topic IDs: they were mirrored or imported",
+        "Run `ottla migrate compare` to verify that they are complete.";
+    FEWER_REPLICAS Task "fewer-replicas"
+        "Some topics have more replicas than the target has brokers, and will get fewer",
+        "Add brokers first, or increase the replication factor later with `ottla balance --replication-factor`.";
 }

@@ -15,21 +15,20 @@ type TopicIds = BTreeMap<String, u128>;
 
 /// Adds what keeps the source's topics and ACLs from the target.
 pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicInventory; 2], report: &mut MoveReport) {
-    let ours = report.told("the ids of topics", topic_ids(clients[0]).await);
-    if let Some((mut ours, mut theirs)) = ours.zip(report.told("the topics of the target", topic_ids(clients[1]).await))
-    {
+    let ours = report.told("topic IDs", topic_ids(clients[0]).await);
+    if let Some((mut ours, mut theirs)) = ours.zip(report.told("topics on the target", topic_ids(clients[1]).await)) {
         ours.retain(|name, _| source.topic(name).is_some());
         theirs.extend(target.hidden.iter().map(|name| (name.clone(), 0)));
         judge_names(&ours, &theirs, report);
     }
     if let Err(error) = &target.sizes {
-        report.find_at(UNCHECKED, "topics that the target hides from the login", error.code());
+        report.find_at(UNCHECKED, "target topics hidden from this user", error.code());
     }
     let brokers = target.cluster.brokers.len();
     for topic in source.topics.iter().filter(|topic| topic.replication_factor() > brokers) {
         report.find_at(
             FEWER_REPLICAS,
-            format!("{} replicas become {brokers}", topic.replication_factor()),
+            format!("replication factor {} becomes {brokers}", topic.replication_factor()),
             &topic.name,
         );
     }
@@ -46,7 +45,7 @@ pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicIn
             Err(error) if error.code() == ErrorCode::SecurityDisabled => {
                 report.find(NO_AUTHORIZER, counted(acls, "ACL"));
             }
-            other => drop(report.told("the authorizer of the target", other)),
+            other => drop(report.told("authorizer on the target", other)),
         }
     }
 }

@@ -88,9 +88,11 @@ fn judge(
     let idle = format!("its last record is {} old", time_span(idle_ms));
     Some(match known {
         Some(known) if known.state.starts_with("Prepare") || known.partitions.contains(partition) => return None,
-        Some(known) => (HANGING, format!("the coordinator of {} does not know of it", known.transactional_id)),
-        None if evidence.is_list_complete => (HANGING, "no coordinator knows of it".into()),
-        None if idle_ms > evidence.timeout_max_ms => (HANGING, format!("{idle}, beyond transaction.max.timeout.ms")),
+        Some(known) => (HANGING, format!("unknown to the coordinator of {}", known.transactional_id)),
+        None if evidence.is_list_complete => (HANGING, "unknown to all coordinators".into()),
+        None if idle_ms > evidence.timeout_max_ms => {
+            (HANGING, format!("{idle}, which exceeds transaction.max.timeout.ms"))
+        }
         None => (LONG_TRANSACTION, idle),
     })
 }

@@ -13,7 +13,7 @@ use ottla_security::acl::{Acl, AclFilter};
 pub(super) async fn compare_acls([source, target]: [&KafkaClient; 2], plan: &ComparisonPlan) -> ComparisonReport {
     let mut report = ComparisonReport::default();
     let mut unread = |side, why: ClientError| {
-        report.could_not_read("ACLs", side, format_args!("{}; --no-acls skips them", String::from(why)));
+        report.could_not_read("ACLs", side, format_args!("{}; use --no-acls to skip ACLs", String::from(why)));
     };
     let mut wanted = acls_of(source).await.map_err(|why| unread(Source, why)).unwrap_or_default();
     wanted.retain(|acl| plan.scope.acls.has(acl) && !may_be_fence(acl));
@@ -28,7 +28,7 @@ pub(super) async fn compare_acls([source, target]: [&KafkaClient; 2], plan: &Com
             topic: acl.pattern.name.clone(),
             partition: None,
             offset: None,
-            detail: format!("the target lacks {acl}; --no-acls leaves ACLs out"),
+            detail: format!("{acl} is missing on the target; use --no-acls to skip ACLs"),
         });
     }
     report

@@ -27,13 +27,13 @@ pub(super) async fn compare_groups(
         match clients[side as usize].list_groups().await {
             Ok(groups) => listed[side as usize].extend(groups.into_iter().map(|group| (group.id.clone(), group))),
             Err(error) => {
-                report.could_not_read("the list of groups", side, String::from(error));
+                report.could_not_read("group list", side, String::from(error));
                 return report;
             }
         }
     }
     for pattern in patterns.iter().filter(|pattern| !listed[0].keys().any(|id| pattern.matches(id))) {
-        report.could_not_read(format_args!("--groups {pattern}"), Source, "the login sees no such group");
+        report.could_not_read(format_args!("--groups {pattern}"), Source, "no matching group is visible to this user");
     }
     let chosen = listed.iter().flat_map(BTreeMap::keys).filter(|id| is_included(patterns, id));
     let (ids, excluded): (BTreeSet<&String>, BTreeSet<&String>) = chosen.partition(|id| plan.scope.groups.has(id));
@@ -56,7 +56,7 @@ pub(super) async fn compare_groups(
                         let positions = share_positions(clients[0], group).await.unwrap_or_default();
                         let compared = positions.iter().filter(|(name, _)| is_compared(&name.topic));
                         if let repeats @ 1.. = compared.map(|(_, position)| position.repeats).sum::<i64>() {
-                            let why = format!("the target may deliver {} again", counted(repeats, "completed record"));
+                            let why = format!("the target may redeliver {}", counted(repeats, "completed record"));
                             report.leave_out(format_args!("group {id}"), why);
                         }
                     }
@@ -88,7 +88,7 @@ pub(super) fn compare_commits(
 ) -> ComparisonReport {
     let (mut report, mut moved_on) = (ComparisonReport::default(), 0);
     if source.is_empty() && !target.is_empty() {
-        report.leave_out(format_args!("group {group}"), "only the target has offsets of it");
+        report.leave_out(format_args!("group {group}"), "only the target has committed offsets for this group");
         return report;
     }
     for name in source.keys().chain(target.keys()).collect::<BTreeSet<&PartitionName>>() {
@@ -105,10 +105,12 @@ pub(super) fn compare_commits(
                 moved_on += 1;
                 continue;
             }
-            (Ordering::Equal, _) => (DiscrepancyKind::GroupMetadata, "the same offset has other metadata".into()),
+            (Ordering::Equal, _) => {
+                (DiscrepancyKind::GroupMetadata, "the offsets match, but their metadata differs".into())
+            }
             _ => {
                 let [ours, theirs] = [ours, theirs].map(|it| offset(it).map_or("none".into(), |it| it.to_string()));
-                (DiscrepancyKind::GroupOffset, format!("{ours} at the source, {theirs} at the target"))
+                (DiscrepancyKind::GroupOffset, format!("{ours} on the source, {theirs} on the target"))
             }
         };
         let (group, topic, partition) = (Some(group.to_owned()), name.topic.clone(), Some(name.partition));
@@ -116,7 +118,7 @@ pub(super) fn compare_commits(
     }
     if moved_on > 0 {
         let ahead = if plan.moment == MoveMoment::AfterStop { Target } else { Source };
-        let why = format!("{ahead} has later commits in {}", counted(moved_on, "partition"));
+        let why = format!("{ahead} has newer commits in {}", counted(moved_on, "partition"));
         report.leave_out(format_args!("group {group}"), why);
     }
     report

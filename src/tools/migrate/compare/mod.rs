@@ -46,7 +46,7 @@ pub async fn run(
         let is_compared = |topic: &str| of_source.topic(topic).is_some() && of_target.topic(topic).is_some();
         report.add(groups::compare_groups(clients, patterns, is_compared, plan).await);
     } else {
-        report.leave_out("the offsets of groups", "--no-groups leaves them out");
+        report.leave_out("consumer group offsets", "skipped because of --no-groups");
     }
     if plan.has_acls && !plan.scope.acls.is_empty() {
         report.add(Box::pin(acls::compare_acls(clients, plan)).await);
@@ -61,36 +61,44 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
     let mut report = ComparisonReport::default();
     for (side, inventory) in ComparedSide::BOTH.into_iter().zip(inventories) {
         for topic in inventory.hidden.iter().filter(|topic| side == Source || source.topic(topic).is_some()) {
-            report.could_not_read(topic, side, "the login may not describe the topic");
+            report.could_not_read(topic, side, "not authorized to describe the topic");
         }
     }
     if source.topics.is_empty() && source.hidden.is_empty() {
-        report.could_not_read("topics", Source, "there is none to compare, or the login may describe none");
+        report.could_not_read(
+            "topics",
+            Source,
+            "there are no topics to compare, or this user is not authorized to describe any",
+        );
     }
-    source.excluded.iter().for_each(|topic| {
-        report.leave_out(topic, "--exclude, or topics.* in the source's settings, leaves the topic out")
-    });
+    source
+        .excluded
+        .iter()
+        .for_each(|topic| report.leave_out(topic, "excluded by --exclude, or by topics.* in the source's settings"));
     if let Err(error) = &source.sizes {
-        let why = format!("whether there are any is not known: {}", String::from(error.clone()));
-        report.leave_out("topics and groups that the source hides from the login", why);
+        let why = format!("cannot determine whether any exist: {}", String::from(error.clone()));
+        report.leave_out("source topics and groups hidden from this user", why);
     }
     for topic in source.topics.iter().filter(|topic| !target.hidden.contains(&topic.name)) {
         let ours = topic.partitions.len();
         let (kind, detail) = match target.topic(&topic.name).map(|topic| topic.partitions.len()) {
             Some(theirs) if theirs == ours => continue,
             Some(theirs) if theirs > ours && plan.moment == MoveMoment::AfterStop => {
-                report.leave_out(&topic.name, format_args!("only the target has the partitions from {ours} on"));
+                report.leave_out(&topic.name, format_args!("partitions {ours} and above exist only on the target"));
                 continue;
             }
-            Some(theirs) => (DiscrepancyKind::Partitions, format!("{ours} at the source, {theirs} at the target")),
-            None => (DiscrepancyKind::Topic, "the target has no such topic that the login may describe".into()),
+            Some(theirs) => (DiscrepancyKind::Partitions, format!("{ours} on the source, {theirs} on the target")),
+            None => (
+                DiscrepancyKind::Topic,
+                "the topic does not exist on the target, or this user is not authorized to describe it".into(),
+            ),
         };
         let topic = topic.name.clone();
         report.differs(usize::MAX, || Discrepancy { kind, group: None, topic, partition: None, offset: None, detail });
     }
     for topic in &target.topics {
         if source.topic(&topic.name).is_none() && !source.hidden.contains(&topic.name) {
-            report.leave_out(&topic.name, "only the target lists the topic");
+            report.leave_out(&topic.name, "the topic is listed only on the target");
         }
     }
     report

@@ -17,7 +17,7 @@ use ottla_base::phrases::counted;
 use ottla_client::PartitionName;
 use ottla_records::{BatchHeader, Record, batches, crc_matches, layout, old_formats, records};
 
-const AFTER_STOP: &str = "if the target has been in use since the stop, add --after-stop";
+const AFTER_STOP: &str = "if the target has been in use since the cutover, add --after-stop";
 
 /// One partition, as far as it has been compared.
 pub(super) struct PartitionWalk {
@@ -116,18 +116,23 @@ impl PartitionWalk {
         }
         let gone = self.at..source.min(self.ends[Target as usize]);
         if !gone.is_empty() {
-            self.found.leave_out(&self.name, format_args!("{}: the source has deleted them", span(&gone)));
+            self.found.leave_out(&self.name, format_args!("{}: deleted on the source", span(&gone)));
         }
         let lacking = self.at.max(source)..target.min(self.ends[Source as usize]);
         // Streams deletes from these what it has processed.
         let is_purged = self.name.topic.ends_with("-repartition");
         let is_emptied = lacking.start == source && lacking.end == self.ends[Source as usize] && !is_purged;
         if !lacking.is_empty() && self.moment == MoveMoment::AfterStop && is_emptied {
-            self.found.could_not_read(&self.name, Target, format_args!("it has deleted all of {}", span(&lacking)));
+            self.found.could_not_read(
+                &self.name,
+                Target,
+                format_args!("all records were deleted ({})", span(&lacking)),
+            );
         } else if !lacking.is_empty() && self.moment == MoveMoment::AfterStop {
-            self.found.leave_out(&self.name, format_args!("{}: the target has deleted them", span(&lacking)));
+            self.found.leave_out(&self.name, format_args!("{}: deleted on the target", span(&lacking)));
         } else if !lacking.is_empty() {
-            let detail = format!("the target begins after {}, which the source has; {AFTER_STOP}", span(&lacking));
+            let detail =
+                format!("the target's log starts after {}, which the source still has; {AFTER_STOP}", span(&lacking));
             self.differs(DiscrepancyKind::LogStart, lacking.start, detail);
         }
         (self.at, self.fetched) = (source.max(target), Default::default());
@@ -155,7 +160,7 @@ impl PartitionWalk {
                 self.found.leave_out(&self.name, only);
             }
             (Source, MoveMoment::AtRest) => {
-                let detail = format!("{only}; if the mirror still runs, add --while-mirroring");
+                let detail = format!("{only}; if the mirror is still running, add --while-mirroring");
                 self.differs(DiscrepancyKind::LogEnd, beyond.start, detail);
             }
             (Source, _) => self.differs(DiscrepancyKind::LogEnd, beyond.start, only),
@@ -240,12 +245,12 @@ impl PartitionWalk {
                 unchecked += 1;
                 continue;
             }
-            let detail = format!("only {} has the record, and it is the last of its key", lone.holder);
+            let detail = format!("only {} has this record, and it is the latest for its key", lone.holder);
             self.differs(lone_kind(lone.holder), lone.offset, detail);
         }
         for (count, why) in [
-            (explained, "compaction has removed them on the other"),
-            (unchecked, "the topic is compacted, and it was not checked whether later records replace them"),
+            (explained, "removed by compaction on the other side"),
+            (unchecked, "the topic is compacted, and it was not checked whether newer records supersede them"),
         ] {
             if count > 0 {
                 self.found.leave_out(&self.name, format_args!("{} on one side only: {why}", counted(count, "record")));
@@ -280,14 +285,14 @@ impl FetchedLog {
 }
 
 fn check_crc(header: &BatchHeader, batch: &[u8]) -> Result<(), String> {
-    let wrong = || format!("the batch at offset {} has a wrong checksum", header.base_offset);
+    let wrong = || format!("the batch at offset {} has an invalid checksum", header.base_offset);
     crc_matches(batch).then_some(()).ok_or_else(wrong)
 }
 
 /// The first field in which two records of the same offset differ.
 fn difference(source: PlacedRecord<'_>, target: PlacedRecord<'_>) -> Option<(DiscrepancyKind, String)> {
     let both = |tell: fn(PlacedRecord<'_>) -> String| {
-        format!("{} at the source, {} at the target", tell(source), tell(target))
+        format!("{} on the source, {} on the target", tell(source), tell(target))
     };
     let ((source_batch, ours), (target_batch, theirs)) = (source, target);
     let transaction = |batch: &BatchHeader| batch.is_transactional().then_some(batch.producer_id);
@@ -302,13 +307,13 @@ fn difference(source: PlacedRecord<'_>, target: PlacedRecord<'_>) -> Option<(Dis
     } else if ours.headers != theirs.headers {
         let same = ours.headers.iter().zip(&theirs.headers).take_while(|(ours, theirs)| ours == theirs).count();
         let counts = both(|(_, record)| counted(record.headers.len(), "header"));
-        (DiscrepancyKind::Headers, format!("{counts}; number {} is the first that differs", same + 1))
+        (DiscrepancyKind::Headers, format!("{counts}; first difference at header {}", same + 1))
     } else if ours.timestamp(source_batch) != theirs.timestamp(target_batch) {
         (DiscrepancyKind::Timestamp, both(|(batch, record)| record.timestamp(batch).to_string()))
     } else if transaction(source_batch) != transaction(target_batch) {
         let of = |(batch, _): PlacedRecord<'_>| match batch.is_transactional() {
-            true => format!("in a transaction of producer {}", batch.producer_id),
-            false => "in no transaction".into(),
+            true => format!("in a transaction from producer {}", batch.producer_id),
+            false => "not in a transaction".into(),
         };
         (DiscrepancyKind::Transaction, both(of))
     } else {
@@ -319,8 +324,8 @@ fn difference(source: PlacedRecord<'_>, target: PlacedRecord<'_>) -> Option<(Dis
 fn unequal_bytes(source: Option<&[u8]>, target: Option<&[u8]>) -> String {
     let size = |bytes: Option<&[u8]>| bytes.map_or("null".into(), |bytes| counted(bytes.len(), "byte"));
     let same = source.zip(target).map(|(ours, theirs)| ours.iter().zip(theirs).take_while(|(a, b)| a == b).count());
-    let first = same.map(|same| format!("; byte {} is the first that differs", same + 1)).unwrap_or_default();
-    format!("{} at the source, {} at the target{first}", size(source), size(target))
+    let first = same.map(|same| format!("; first difference at byte {}", same + 1)).unwrap_or_default();
+    format!("{} on the source, {} on the target{first}", size(source), size(target))
 }
 
 fn noun((batch, record): PlacedRecord<'_>) -> &'static str {

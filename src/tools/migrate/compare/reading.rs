@@ -44,7 +44,7 @@ pub(super) async fn walk_all(
         for mut walk in waiting.by_ref().take(PARTITIONS_AT_ONCE - active.len()) {
             waiting_offsets = waiting_offsets.saturating_sub(walk.offsets_left());
             if let Some(side) = timeouts.get(TIMEOUTS_MAX - 1).filter(|_| walk.offsets_left() > 0) {
-                walk.fail(*side, "not tried, because brokers have stopped answering");
+                walk.fail(*side, "not attempted because brokers stopped responding");
             }
             active.push(walk);
         }
@@ -104,7 +104,7 @@ async fn skip_deleted(
         let Some(side) = out_of_range.get(&walk.name) else { continue };
         match (of_source.get(&walk.name), of_target.get(&walk.name)) {
             (Some(Ok(source)), Some(Ok(target))) if walk.skip_to([source.start, target.start]) => has_skipped = true,
-            _ => walk.fail(*side, "the offsets are out of range now: the log was truncated, or made anew"),
+            _ => walk.fail(*side, "the offsets are now out of range: the log was truncated or recreated"),
         }
     }
     has_skipped
@@ -112,6 +112,6 @@ async fn skip_deleted(
 
 fn give_up(walk: &mut PartitionWalk) {
     if let Some(side) = ComparedSide::BOTH.into_iter().find(|side| walk.wanted(*side).is_some()) {
-        walk.fail(side, "the leader sends no records, although its log ends later");
+        walk.fail(side, "the leader returned no records before the end of its log");
     }
 }

@@ -111,7 +111,7 @@ impl ComparisonReport {
     }
 
     pub(super) fn could_not_read(&mut self, subject: impl fmt::Display, side: ComparedSide, why: impl fmt::Display) {
-        self.unread.push(ComparisonRemark { subject: subject.to_string(), why: format!("at {side}: {why}") });
+        self.unread.push(ComparisonRemark { subject: subject.to_string(), why: format!("on {side}: {why}") });
     }
 
     pub(super) fn leave_out(&mut self, subject: impl fmt::Display, why: impl fmt::Display) {
@@ -131,14 +131,14 @@ impl ComparisonReport {
     }
 
     fn verdict(&self) -> String {
-        let unread = format!("{} could not be read", counted(self.unread.len(), "part"));
+        let unread = format!("{} could not be read", counted(self.unread.len(), "item"));
         match (self.difference_count, self.unread.len()) {
             (0, 0) if self.equal_records + self.equal_group_offsets == 0 => {
-                "No record and no group offset was there to compare".into()
+                "There were no records or group offsets to compare".into()
             }
-            (0, 0) if self.not_compared.is_empty() => "Both clusters hold the same".into(),
-            (0, 0) => "Both clusters hold the same, apart from what was not compared".into(),
-            (0, _) => format!("Not proven: {unread}"),
+            (0, 0) if self.not_compared.is_empty() => "The clusters match".into(),
+            (0, 0) => "The clusters match, except for the items not compared".into(),
+            (0, _) => format!("Inconclusive: {unread}"),
             (count, 0) => format!("The clusters differ: {}", counted(count, "difference")),
             (count, _) => format!("The clusters differ: {}, and {unread}", counted(count, "difference")),
         }
@@ -149,12 +149,12 @@ impl fmt::Display for ComparisonReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         section(f, "Not compared", &self.not_compared)?;
         section(f, "Could not be read", &self.unread)?;
-        section(f, "The first differences", &self.differences)?;
+        section(f, "First differences", &self.differences)?;
         let (partitions, read) = (counted(self.partitions, "partition"), byte_size(self.bytes));
         let (records, by_bytes) = (counted(self.equal_records, "record"), grouped(self.equal_by_bytes));
         writeln!(f, "Compared: {partitions}, {read}.")?;
         let offsets = counted(self.equal_group_offsets, "group offset");
-        writeln!(f, "Equal: {records}, {by_bytes} of them in batches with the same bytes; {offsets}.")?;
+        writeln!(f, "Equal: {records} ({by_bytes} in byte-identical batches); {offsets}.")?;
         write!(f, "{}.", self.verdict())
     }
 }
@@ -211,7 +211,7 @@ fn section(f: &mut fmt::Formatter<'_>, heading: &str, lines: &[impl ToString]) -
     writeln!(f, "{heading}:")?;
     lines.iter().take(LINES_MAX).try_for_each(|line| writeln!(f, "  {}", printable(&line.to_string())))?;
     if lines.len() > LINES_MAX {
-        writeln!(f, "  and {} more, which --json lists", lines.len() - LINES_MAX)?;
+        writeln!(f, "  and {} more (see --json)", lines.len() - LINES_MAX)?;
     }
     writeln!(f)
 }

@@ -139,9 +139,9 @@ fn only_the_source_may_begin_later_before_the_stop() {
     let from = |starts, moment| walk([log("0:a=1,b=2,c=3"), log("0:a=9,b=2,c=3")], starts, false, moment);
     let later_source = from([1, 0], AtRest);
     assert!(later_source.is_equal() && later_source.equal_records == 2, "{later_source}");
-    assert_eq!(later_source.not_compared[0].why, "offset 0: the source has deleted them");
+    assert_eq!(later_source.not_compared[0].why, "offset 0: deleted on the source");
     assert_eq!(named(&from([0, 2], AtRest)), "log-start 0");
-    assert_eq!(from([0, 2], AfterStop).not_compared[0].why, "offsets 0 to 1: the target has deleted them");
+    assert_eq!(from([0, 2], AfterStop).not_compared[0].why, "offsets 0 to 1: deleted on the target");
 }
 
 #[test]
