@@ -44,19 +44,19 @@ impl MirroredTopicFacts {
         let (trouble, text) = match (of.late_offsets(), &of.failure) {
             (Some(_), _) if of.stop_offset < Some(0) && self.is_forced => {
                 let end = of.late_end.unwrap_or_default();
-                (MirrorTrouble::LeftBehind, format!("it had no leader at the forced stop; the source ends at {end}"))
+                (MirrorTrouble::LeftBehind, format!("no leader at the forced cutover; the source ends at offset {end}"))
             }
             (Some(late), _) if self.is_forced => {
-                (MirrorTrouble::LeftBehind, format!("the forced stop has left {} at the source", offsets_text(&late)))
+                (MirrorTrouble::LeftBehind, format!("the forced cutover left {} at the source", offsets_text(&late)))
             }
             (Some(late), _) => {
                 let late = offsets_text(&late);
-                (MirrorTrouble::Late, format!("{late} reached the source after the stop, and not this cluster"))
+                (MirrorTrouble::Late, format!("{late} reached the source after the cutover, but not this cluster"))
             }
             (None, Some(failure)) => (MirrorTrouble::Failed, failure.trim_end_matches('.').to_owned()),
             (None, None) => {
                 let error = of.progress.as_ref()?.error.as_ref()?;
-                (MirrorTrouble::Unfetched, format!("the last fetch has failed: {error}"))
+                (MirrorTrouble::Unfetched, format!("the last fetch failed: {error}"))
             }
         };
         Some(MirrorFinding { trouble, topic: &self.name, partition: of.partition, text })
@@ -97,7 +97,7 @@ mod tests {
         };
         assert_eq!(found(false, 7, None), "");
         assert!(found(false, 7, Some(10)).starts_with("Late t-0: offsets 7 to 9 reached the source"));
-        assert_eq!(found(true, 7, Some(8)), "LeftBehind t-0: the forced stop has left offset 7 at the source");
+        assert_eq!(found(true, 7, Some(8)), "LeftBehind t-0: the forced cutover left offset 7 at the source");
         assert!(found(true, -1, Some(8)).contains("no leader"));
     }
 }

@@ -118,7 +118,7 @@ impl TierMode {
     pub fn word(self) -> &'static str {
         match self {
             TierMode::Tiered => "tiered",
-            TierMode::ReadOnly => "read only",
+            TierMode::ReadOnly => "read-only",
             TierMode::FetchingBack => "fetching back",
             TierMode::Copied => "copied",
             TierMode::Off => "off",

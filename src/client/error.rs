@@ -132,7 +132,7 @@ impl From<ClientError> for String {
 impl fmt::Display for ClientError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let name = |api: &i16| match *api {
-            INQUIRY_API => "a question",
+            INQUIRY_API => "an admin request",
             api => schema::api_name(api).unwrap_or("an unknown API"),
         };
         match self {
@@ -142,16 +142,16 @@ impl fmt::Display for ClientError {
                 write!(f, "no response from {broker} to {}: {failure}", name(api))
             }
             ClientError::NoCommonVersion { broker, api: INQUIRY_API, .. } => {
-                write!(f, "{broker} does not keep these facts: it is not Ottla, or runs an older release")
+                write!(f, "{broker} does not support this request: it is not Ottla, or runs an older version")
             }
             ClientError::NoCommonVersion { broker, api, served: None, .. } => {
-                write!(f, "{broker} does not serve {}: it may run an older release", name(api))
+                write!(f, "{broker} does not support {}: it may be a controller or run an older version", name(api))
             }
             ClientError::NoCommonVersion { broker, api, wanted, served: Some(served) } => {
                 let (wanted, served) = (range(wanted), range(served));
-                write!(f, "{broker} serves {} in versions {served}, and this client needs {wanted}", name(api))
+                write!(f, "{broker} supports {} versions {served}, but this client requires {wanted}", name(api))
             }
-            ClientError::Refused { broker, api, refusal } => write!(f, "{broker} refused {}: {refusal}", name(api)),
+            ClientError::Refused { broker, api, refusal } => write!(f, "{broker} rejected {}: {refusal}", name(api)),
             ClientError::TimedOut { after, last } => write!(f, "{last}; tried for {after:?}"),
         }
     }

@@ -233,7 +233,7 @@ pub(crate) fn throttle_time(response: &FetchResponse) -> Option<Duration> {
 
 /// The error after [`THROTTLED_TIME_MAX`] without records.
 pub(crate) fn starved() -> ClientError {
-    let why = "the quota consumer_byte_rate has let no batch through for five minutes. Raise it".into();
+    let why = "the consumer_byte_rate quota has blocked all fetches for five minutes; increase the quota".into();
     ClientError::Unavailable { code: ErrorCode::ThrottlingQuotaExceeded, why }
 }
 

@@ -107,7 +107,7 @@ impl MetadataCache {
         if known().is_none() {
             self.refresh(&[], timeout).await?;
         }
-        let why = || format!("broker {id} is not among the live brokers");
+        let why = || format!("broker {id} is not a live broker");
         known().ok_or_else(|| ClientError::Unavailable { code: ErrorCode::BrokerNotAvailable, why: why() })
     }
 
@@ -167,7 +167,7 @@ impl MetadataCache {
         }
         let (noun, versions) = match key_type {
             CoordinatorType::Group => ("group", 1..=3),
-            CoordinatorType::Transaction => ("transactional id", 1..=3),
+            CoordinatorType::Transaction => ("transactional ID", 1..=3),
             CoordinatorType::Share => ("share partition", 6..=6),
         };
         // From version 4 on, keys and coordinators come in lists.

@@ -153,7 +153,7 @@ impl ProducerSession {
     async fn begin(client: &KafkaClient) -> Result<ProducerSession, ClientError> {
         let request = InitProducerIdRequest::default().with_transactional_id(None);
         let begun = client.call(Destination::Any, 0..=4, &request, |response| {
-            Refusal::check(response.error_code, "a producer id")?;
+            Refusal::check(response.error_code, "producer ID request")?;
             Ok(ProducerSession::new(ProducerIdentity { id: response.producer_id.0, epoch: response.producer_epoch }))
         });
         begun.await

@@ -179,9 +179,9 @@ async fn the_highest_common_version_is_used() {
     client.send(Destination::Any, 1..=5, &request).await.unwrap();
     assert_eq!(requests(&cluster), "b1 ApiVersions 3, b1 ApiVersions 0, b1 Metadata 9, b1 Metadata 5");
     let error = client.send(Destination::Any, 10..=12, &request).await.unwrap_err();
-    assert_eq!(error.to_string(), "the broker at b1:1 serves Metadata in versions 0-9, and this client needs 10-12");
+    assert_eq!(error.to_string(), "the broker at b1:1 supports Metadata versions 0-9, but this client requires 10-12");
     let error = client.reassignments().await.unwrap_err();
-    assert!(error.to_string().starts_with("the broker at b1:1 does not serve ListPartitionReassignments"), "{error}");
+    assert!(error.to_string().starts_with("the broker at b1:1 does not support ListPartitionReassignments"), "{error}");
     cluster.lock().versions_max = BTreeMap::from([(3, 999)]);
     requests(&cluster);
     client.send(Destination::Any, 0..=i16::MAX, &request).await.unwrap();
@@ -247,7 +247,7 @@ async fn a_batch_whose_response_is_lost_is_stored_once() {
     assert_eq!(requests(&cluster).matches("Produce ").count(), 3);
     cluster.lock().refusal = ErrorCode::MessageTooLarge.code();
     let error = producer.send("t", 0, &batch(9)).await.unwrap_err();
-    assert_eq!(error.to_string(), "broker 1 (b1:1) refused Produce: t-0: MESSAGE_TOO_LARGE");
+    assert_eq!(error.to_string(), "broker 1 (b1:1) rejected Produce: t-0: MESSAGE_TOO_LARGE");
     cluster.lock().refusal = 0;
     assert_eq!(producer.send("t", 0, &batch(1)).await, Ok(1));
     assert_eq!(cluster.lock().log, [(1, 0, 0), (1, 0, 3)]);

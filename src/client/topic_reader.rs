@@ -107,7 +107,7 @@ impl FetchedRun {
         for (header, batch) in self.batches.iter().take_while(|(header, _)| header.base_offset < self.offsets.end) {
             let unreadable = |error| format!("{}, offset {}: {error}", self.source, header.base_offset);
             if !crc_matches(batch) {
-                return Err(unreadable(BatchError::Record("the checksum of the batch is wrong")));
+                return Err(unreadable(BatchError::Record("batch checksum mismatch")));
             }
             let mut chosen = |record: &Record| match self.offsets.contains(&record.offset(header)) {
                 true => visit(header, record),
@@ -236,7 +236,7 @@ impl TopicReader {
                     if offset < from && place.range.end.is_some() {
                         return Err(ClientError::Unavailable { code: ErrorCode::OffsetOutOfRange, why });
                     } else if from > 0 && offset != from {
-                        self.news.push_back(ReaderNews::Warning(format!("{why}; going on at offset {offset}")));
+                        self.news.push_back(ReaderNews::Warning(format!("{why}; continuing at offset {offset}")));
                     }
                     place.range.next = offset;
                 }
@@ -276,7 +276,7 @@ impl TopicReader {
         self.watch_at = Some(now + if is_unled { REPAIR_INTERVAL } else { interval });
         let trouble = self.trouble(WARN_AFTER);
         if !std::mem::replace(&mut self.has_warned, trouble.is_some()) {
-            self.news.extend(trouble.map(|why| ReaderNews::Warning(format!("{why}; trying again"))));
+            self.news.extend(trouble.map(|why| ReaderNews::Warning(format!("{why}; retrying"))));
         }
         Ok(())
     }
@@ -306,7 +306,7 @@ impl TopicReader {
         } else if is_new {
             self.places.retain(|place, _| place.topic != name || (place.partition as usize) < topic.partitions.len());
             self.places.range_mut(all.clone()).for_each(|(_, place)| *place = ReadPlace::new(ReadRange::ALL));
-            self.news.push_back(ReaderNews::Warning(format!("topic {name} was created anew; reading from its start")));
+            self.news.push_back(ReaderNews::Warning(format!("topic {name} was recreated; reading from the beginning")));
         }
         for partition in &topic.partitions {
             let name = PartitionName::new(name, partition.partition_index);

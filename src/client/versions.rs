@@ -145,7 +145,7 @@ impl Negotiator {
     ) -> Result<Bytes, ClientError> {
         let body = ottla_peer::encode(version, request).map_err(ClientError::Invalid)?;
         if schema::request(Q::KEY, version).is_some_and(|message| guard::has_oversized_string(message, &body)) {
-            let why = format!("a name or value is longer than {} bytes, the limit of Kafka", guard::STRING_BYTES_MAX);
+            let why = format!("a name or value exceeds Kafka's limit of {} bytes", guard::STRING_BYTES_MAX);
             return Err(ClientError::Invalid(why));
         }
         self.send_encoded(broker, EncodedRequest { api_key: Q::KEY, version, body }, timeout).await
@@ -176,7 +176,7 @@ fn highest<Q: Request>(wanted: &RangeInclusive<i16>, served: &RangeInclusive<i16
 
 fn decode<Q: Request>(broker: &BrokerAddress, version: i16, body: Bytes) -> Result<Q::Response, ClientError> {
     ottla_peer::decode::<Q>(version, body).map_err(|why| {
-        let why = format!("{}: the answer to API {} cannot be read: {why}", broker.address, Q::KEY);
+        let why = format!("{}: cannot decode the response to API {}: {why}", broker.address, Q::KEY);
         ClientError::NoResponse { broker: broker.clone(), api: Q::KEY, failure: PeerFailed::Unanswered(why) }
     })
 }

@@ -24,89 +24,90 @@ impl Condition {
         text: "the quorum is lost and no controller is active",
         sessions_unlogged: 1,
         alert: ("OttlaQuorumLost", "1m", "critical"),
-        cause: "Most voters are down, or this node cannot reach them. No leader can be elected and no topic created",
-        solution: "Start the voters that `/health/ready` names. If their disks are gone, follow \"Lost majority\" in \
+        cause: "A majority of voters is down or unreachable from this node. Leaders cannot be elected and topics \
+                cannot be created",
+        solution: "Start the voters listed in `/health/ready`. If their disks are lost, follow \"Lost majority\" in \
                    docs/operate/operations.md",
     };
     pub const REFUSED: Condition = Condition {
         name: "controller_refuses",
-        text: "this node and a controller do not accept each other",
+        text: "authentication or authorization with a controller failed",
         sessions_unlogged: 1,
         alert: ("OttlaControllerRefuses", "1m", "critical"),
-        cause: "A certificate is not trusted, a login fails, or the authorizer does not know this node",
-        solution: "Correct the trust store or the login of the controller listener. Name every node in `super.users` \
-                   of every controller",
+        cause: "A certificate is not trusted, authentication fails, or this node is not authorized",
+        solution: "Fix the trust store or the credentials for the controller listener. List every node in \
+                   `super.users` on every controller",
     };
     pub const OBSERVER: Condition = Condition {
         name: "only_observer",
         text: "this controller is only an observer",
         sessions_unlogged: 2,
         alert: ("OttlaControllerOnlyObserves", "10m", "warning"),
-        cause: "In a dynamic quorum a new controller, or one with a new disk, has no vote until it is added",
-        solution: "`kafka-metadata-quorum remove-controller` for the voter of the old disk, then `add-controller`. Or \
-                   set `controller.quorum.auto.join.enable=true`",
+        cause: "In a dynamic quorum, a new controller or one with a new disk cannot vote until it is added as a voter",
+        solution: "Run `kafka-metadata-quorum remove-controller` for the old disk's voter, then `add-controller`. \
+                   Alternatively, set `controller.quorum.auto.join.enable=true`",
     };
     pub const VOTER_SILENT: Condition = Condition {
         name: "voter_silent",
-        text: "a voter does not answer",
+        text: "a voter is not responding",
         sessions_unlogged: 3,
         alert: ("OttlaVoterSilent", "5m", "warning"),
-        cause: "The voter is down or cut off, or its disk was replaced. The quorum survives one failure less",
-        solution: "Start it, or remove it from a dynamic quorum. Stop no other voter before that",
+        cause: "The voter is down or unreachable, or its disk was replaced. The quorum can tolerate one fewer failure",
+        solution: "Start the voter, or remove it if the quorum is dynamic. Do not stop another voter until then",
     };
     pub const VOTER_LAGS: Condition = Condition {
         name: "voter_lags",
-        text: "a voter lags",
+        text: "a voter is lagging",
         sessions_unlogged: 3,
         alert: ("OttlaVoterLags", "5m", "warning"),
-        cause: "The voter answers, but lacks committed metadata",
-        solution: "Normal for a moment after its start. Else check its disk and its network",
+        cause: "The voter responds but is missing committed metadata",
+        solution: "This is normal shortly after the voter starts. Otherwise, check its disk and network",
     };
     pub const CATCHING_UP: Condition = Condition {
         name: "catching_up",
         text: "this node is catching up",
         sessions_unlogged: 3,
         alert: ("OttlaNodeCatchesUp", "30m", "warning"),
-        cause: "Replicas of this node are not in the ISR: it was down, has a new disk, or is too slow",
-        solution: "Wait for `/health/caught-up` before you stop another node. If the number of records does not fall, \
-                   check the disk, the network and the replication quotas",
+        cause: "Replicas on this node are not in the ISR because it was down, has a new disk, or is too slow",
+        solution: "Wait for `/health/caught-up` before you stop another node. If the lag does not decrease, check the \
+                   disk, the network and the replication quotas",
     };
     pub const DISK_STALLED: Condition = Condition {
         name: "disk_stalled",
         text: "a data directory is stalled",
         sessions_unlogged: 0,
         alert: ("OttlaDiskStalled", "0m", "critical"),
-        cause: "A read or write has taken longer than `ottla.disk.stall.timeout.ms`, or reads fail. The directory's \
-                replicas have left the ISR, except where no other replica is in sync",
-        solution: "Check the disk, its controller or its network storage. The replicas return by themselves when I/O \
-                   completes again",
+        cause: "A read or write has taken longer than `ottla.disk.stall.timeout.ms`, or reads are failing. The \
+                directory's replicas have left the ISR, except where no other replica is in sync",
+        solution: "Check the disk, its controller or the network storage. The replicas rejoin automatically when I/O \
+                   recovers",
     };
     pub const DISK_PROBATION: Condition = Condition {
         name: "disk_probation",
         text: "a data directory has just recovered from a stall",
         sessions_unlogged: 0,
         alert: ("OttlaDiskOnProbation", "5m", "warning"),
-        cause: "Its replicas stay out of the ISR for a time that doubles with each stall, so that leadership does not \
-                flap",
-        solution: "Wait. If the condition keeps returning, replace the disk",
+        cause: "The directory's replicas stay out of the ISR for a period that doubles with each stall, so that \
+                leadership does not flap",
+        solution: "Wait. If the condition recurs, replace the disk",
     };
     pub const RECORDS_UNREADABLE: Condition = Condition {
         name: "records_unreadable",
         text: "damaged records cannot be repaired",
         sessions_unlogged: 0,
         alert: ("OttlaRecordsUnreadable", "0m", "critical"),
-        cause: "No available replica has a good copy of the offsets. Consumers of this replica stop at them",
-        solution: "Start the brokers that have other replicas; the repair is retried every few seconds. Otherwise \
-                   restore the topic from a backup, or give the records up with `ottla skip-damaged`",
+        cause: "No available replica has a good copy of the records. Consumers of this replica cannot read past them",
+        solution: "Start the brokers that host the other replicas; the repair is retried every few seconds. Otherwise, \
+                   restore the topic from a backup, or discard the records with `ottla skip-damaged`",
     };
     pub const INDEX_DAMAGED: Condition = Condition {
         name: "index_damaged",
         text: "the index of a data directory is damaged",
         sessions_unlogged: 0,
         alert: ("OttlaIndexDamaged", "1m", "critical"),
-        cause: "The node restarts by itself to rebuild the index. The condition lasts if the disk has no room for \
-                that, or if a replica has lost its log and no other broker leads its partition",
-        solution: "Free disk space, or start the brokers that have the other replicas. See \"Damaged index\" in \
+        cause: "The node restarts automatically to rebuild the index. The condition persists if there is not enough \
+                free space for the rebuild, or if a replica has lost its log and no other broker leads the partition",
+        solution: "Free up disk space, or start the brokers that host the other replicas. See \"Damaged index\" in \
                    docs/operate/disk-faults.md",
     };
     pub const REPLICA_DAMAGED: Condition = Condition {
@@ -114,120 +115,124 @@ impl Condition {
         text: "damaged data is being repaired",
         sessions_unlogged: 3,
         alert: ("OttlaReplicaDamaged", "10m", "warning"),
-        cause: "A reader or the scrubber has found wrong or missing bytes. The replica leaves the ISR, fetches the \
-                records from another one, and rejoins",
-        solution: "Wait. If the condition lasts, check that the disk has free space. If it keeps returning, replace \
-                   the disk",
+        cause: "A read or the scrubber found corrupt or missing data. The replica leaves the ISR, fetches the records \
+                from another replica, and rejoins",
+        solution: "Wait. If the condition persists, check that the disk has free space. If it recurs, replace the disk",
     };
     pub const TASK_PANICKED: Condition = Condition {
         name: "task_panicked",
         text: "a task has panicked",
         sessions_unlogged: 0,
         alert: ("OttlaTaskPanicked", "0m", "warning"),
-        cause: "A bug has ended a connection or a task, which was restarted. A panic in a task that the node depends \
-                on ends the process instead",
-        solution: "Report the panic, with the message on the standard error. The condition ends after ten minutes",
+        cause: "A bug closed a connection or crashed a task, which was restarted. A panic in a critical task \
+                terminates the process instead",
+        solution: "Report the bug and include the panic message from standard error. The condition clears after ten \
+                   minutes",
     };
     pub const LOG_BLOCKED: Condition = Condition {
         name: "log_blocked",
         text: "log lines are being dropped",
         sessions_unlogged: 0,
         alert: ("OttlaLogBlocked", "5m", "warning"),
-        cause: "Nothing reads the standard output of the process. The node keeps serving",
-        solution: "Restart the program that collects the log, or redirect the output to a file",
+        cause: "Nothing is reading the process's standard output. The node continues to serve requests",
+        solution: "Restart the log collector, or redirect the output to a file",
     };
     pub const NO_SCRAM_USER: Condition = Condition {
         name: "no_scram_user",
-        text: "no user can log in by SCRAM",
+        text: "no user can authenticate with SCRAM",
         sessions_unlogged: 1,
         alert: ("OttlaNoScramUser", "5m", "critical"),
-        cause: "A listener offers SCRAM, and the cluster has no user for its mechanisms",
-        solution: "Add users with `kafka-configs` over another listener. Or, while the cluster is empty, format every \
-                   controller again with the same `--add-scram`",
+        cause: "A listener has SCRAM enabled, but the cluster has no credentials for its mechanisms",
+        solution: "Add users with `kafka-configs` through another listener. If the cluster is still empty, you can \
+                   instead reformat every controller with the same `--add-scram` options",
     };
     pub const SCRAM_UNUSED: Condition = Condition {
         name: "add_scram_unused",
-        text: "users that this node was formatted with do not exist",
+        text: "SCRAM users specified at format time do not exist",
         sessions_unlogged: 1,
         alert: ("OttlaFormattedUsersMissing", "5m", "warning"),
-        cause: "`--add-scram` counts only on the controller that is active first, and that one was formatted without \
+        cause: "`--add-scram` takes effect only on the first controller to become active, which was formatted without \
                 these users",
-        solution: "Add them with `kafka-configs`. If they are not needed, the next restart ends the warning",
+        solution: "Add the users with `kafka-configs`. If they are not needed, the warning clears at the next restart",
     };
     pub const MIRROR_LATE: Condition = Condition {
         name: "mirror_late_records",
-        text: "records have reached the source of a mirror after its stop",
+        text: "records were written to a mirror's source after the cutover",
         sessions_unlogged: 0,
         alert: ("OttlaMirrorLateRecords", "0m", "critical"),
-        cause: "A producer still writes to the old cluster. Its records are not in this one",
-        solution: "Move that producer here, and copy the offsets that `ottla cluster-mirrors --describe` names. \
-                   `--delete` then ends the watch",
+        cause: "A producer is still writing to the old cluster. Its records are missing from this cluster",
+        solution: "Switch that producer to this cluster, and copy the offsets listed by `ottla cluster-mirrors \
+                   --describe`. Then use `--delete` to stop monitoring the source",
     };
     pub const MIRROR_FAILED: Condition = Condition {
         name: "mirror_failed",
-        text: "a partition of a mirror has failed",
+        text: "a mirrored partition has failed",
         sessions_unlogged: 0,
         alert: ("OttlaMirrorFailed", "0m", "warning"),
-        cause: "The mirror would have to skip or drop records, or its topic is gone at the source",
-        solution: "`ottla cluster-mirrors --describe --failed` says what is lost, and `--recover` accepts that",
+        cause: "The mirror would have to skip or drop records, or the topic was deleted at the source",
+        solution: "Run `ottla cluster-mirrors --describe --failed` to see what would be lost, and `--recover` to \
+                   accept the loss",
     };
     pub const MIRROR_SOURCE_SILENT: Condition = Condition {
         name: "mirror_source_silent",
         text: "a mirror cannot read its source",
         sessions_unlogged: 3,
         alert: ("OttlaMirrorSourceSilent", "5m", "warning"),
-        cause: "The source is down or cut off, or it refuses the mirror's login or a topic. The copy falls behind",
-        solution: "Mend the source; the mirror tries again by itself. `ottla cluster-mirrors --alter` replaces its \
-                   login. If the source is gone for good, `--stop --force` makes the topics writable",
+        cause: "The source is down or unreachable, rejects the mirror's credentials, or denies access to a topic. The \
+                mirror is falling behind",
+        solution: "Fix the source; the mirror retries automatically. To change its credentials, use `ottla \
+                   cluster-mirrors --alter`. If the source is permanently lost, `--stop --force` makes the topics \
+                   writable",
     };
     pub const TIER_OTHER_OWNER: Condition = Condition {
         name: "tier_other_owner",
-        text: "another cluster owns the tier",
+        text: "another cluster owns the tiered storage",
         sessions_unlogged: 0,
         alert: ("OttlaTierOtherOwner", "0m", "critical"),
-        cause: "This cluster is a copy or was just restored, or another one with the same id has claimed the bucket. \
-                It uploads and deletes nothing, so its disks fill up",
-        solution: "After a restore or a recovery, wait: the line says for what. Otherwise stop one of the two clusters \
-                   permanently. If this one stays, set `ottla.tier.take.over` to the generation that the line names",
+        cause: "This cluster is a copy or was just restored, or another cluster with the same ID has claimed the \
+                bucket. This cluster does not upload or delete anything, so its disks fill up",
+        solution: "After a restore or recovery, wait; the message shows what is pending. Otherwise, stop one of the \
+                   two clusters permanently. To keep this one, set `ottla.tier.take.over` to the generation in the \
+                   message",
     };
     pub const TIER_FAILS: Condition = Condition {
         name: "tier_fails",
-        text: "requests to the tier fail",
+        text: "tiered storage requests are failing",
         sessions_unlogged: 1,
         alert: ("OttlaTierFails", "5m", "warning"),
-        cause: "The bucket is unavailable, or it rejects the credentials. Old records cannot be read, and nothing \
-                leaves the disks",
-        solution: "The message has the cause. If it names no remedy, check the bucket and the credentials; the broker \
-                   retries by itself",
+        cause: "The bucket is unavailable or rejects the credentials. Old records cannot be read, and local data \
+                cannot be offloaded",
+        solution: "See the message for the cause. If it suggests no remedy, check the bucket and the credentials; the \
+                   broker retries automatically",
     };
     pub const TIER_LAGS: Condition = Condition {
         name: "tier_uploads_lag",
-        text: "uploads to the tier lag",
+        text: "tiered storage uploads are lagging",
         sessions_unlogged: 1,
         alert: ("OttlaTierUploadsLag", "15m", "warning"),
-        cause: "Records have been due for ten times `remote.log.manager.task.interval.ms`. They stay on the disks, and \
-                a restore would lack them",
-        solution: "Normal for a while after tiering was turned on for old records. Else check the bucket, the network \
-                   and `remote.log.manager.copy.max.bytes.per.second`",
+        cause: "Uploads are overdue by more than ten times `remote.log.manager.task.interval.ms`. The records remain \
+                on local disks and would be missing from a restore",
+        solution: "This is normal for a while after you enable tiering on a topic with existing records. Otherwise, \
+                   check the bucket, the network and `remote.log.manager.copy.max.bytes.per.second`",
     };
     pub const RESTORE_POINT_OLD: Condition = Condition {
         name: "tier_restore_point_old",
-        text: "the restore point in the tier is old",
+        text: "the tiered storage restore point is out of date",
         sessions_unlogged: 1,
         alert: ("OttlaTierRestorePointOld", "5m", "warning"),
-        cause: "None was written for three times `ottla.tier.restore.point.interval.ms`. A restore from the bucket \
-                would lack what came since",
-        solution: "The log of the live broker with the lowest id says why it cannot write to the bucket",
+        cause: "The last restore point is older than three times `ottla.tier.restore.point.interval.ms`. A restore \
+                from the bucket would miss later changes",
+        solution: "Check the log of the live broker with the lowest ID to see why it cannot write to the bucket",
     };
     pub const ORDER_OPEN: Condition = Condition {
         name: "order_open",
-        text: "an order to erase records or to change keys is still open",
+        text: "an erasure, re-encryption or key rotation job has not completed",
         sessions_unlogged: 0,
         alert: ("OttlaOrderOpen", "0m", "warning"),
-        cause: "A day after the order, a broker or the tier has not carried it out. The records or the old keys are \
-                still stored there",
-        solution: "Start the broker that the line names, or unregister it and destroy its disks. For the tier, mend \
-                   the bucket",
+        cause: "A broker or tiered storage has not completed the job after one day, and still stores the records or \
+                the old keys",
+        solution: "Start the broker named in the message, or unregister it and destroy its disks. If the job is \
+                   waiting for tiered storage, restore access to the bucket",
     };
 
     /// Every condition: those of the quorum, disks, users, mirrors, the tier and orders, each the gravest first.
@@ -272,13 +277,13 @@ pub fn conditions_markdown() -> String {
 /// It is not a constant of [`Condition`], which is exported.
 pub const MIRROR_INCOMPLETE: Condition = Condition {
     name: "mirror_incomplete",
-    text: "a mirror lacks a topic, a group offset or an ACL of its source",
+    text: "a mirror is missing a topic, group offset or ACL from its source",
     sessions_unlogged: 3,
     alert: ("OttlaMirrorIncomplete", "5m", "warning"),
-    cause: "It cannot be created here, or this cluster has a different one. A stop waits for it, and a failover would \
-            lack it",
-    solution: "`ottla cluster-mirrors --describe` names each item and its remedy. To leave one out, exclude it with \
-               `--alter`",
+    cause: "The item cannot be created on this cluster, or conflicts with an existing one. It blocks a cutover and \
+            would be missing after a failover",
+    solution: "Run `ottla cluster-mirrors --describe` to list each item and its remedy. To skip an item, exclude it \
+               with `--alter`",
 };
 
 /// [`Condition::ALL`], whose length is exported, and the conditions that came later.
@@ -292,8 +297,8 @@ pub const STATE_LIMITED: Condition = Condition {
     text: "new producers, groups or offsets are rejected",
     sessions_unlogged: 0,
     alert: ("OttlaStateLimited", "5m", "warning"),
-    cause: "They have reached their share of `ottla.memory.bytes`, for one principal or for all. Clients get \
-            `POLICY_VIOLATION`; those that the node knows keep working",
-    solution: "The log names the limit and the principal. Delete unused groups, fix a client that keeps creating \
-               producers, or raise `ottla.memory.bytes`",
+    cause: "Producer, group or offset state has reached its share of `ottla.memory.bytes`, for one principal or in \
+            total. New ones are rejected with `POLICY_VIOLATION`; existing ones keep working",
+    solution: "Check the log for the limit and the principal. Delete unused groups, fix any client that keeps creating \
+               producers, or increase `ottla.memory.bytes`",
 };

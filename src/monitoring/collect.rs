@@ -145,11 +145,11 @@ impl Collector {
         }
         let services = &self.services;
         if removed_incarnation(&services.metadata.image(), services.node) == Some(services.metadata.incarnation()) {
-            return Some("removed: this broker was drained and unregistered; stop it, or restart it to join".into());
+            return Some("removed: this broker was drained and unregistered; stop it, or restart it to rejoin".into());
         }
         let is_fenced = || services.metadata.image().brokers.by_id(services.node).is_none_or(|broker| broker.fenced);
         if services.config.load().has_role("broker") && is_fenced() {
-            return Some("fenced: the controller has not heard of this broker for broker.session.timeout.ms".into());
+            return Some("fenced: the controller has received no heartbeat within broker.session.timeout.ms".into());
         }
         match (services.partitions.log_dirs().offline(), DiskCare(&services.partitions).stalled()) {
             ((offline, all), _) if offline == all => Some(format!("{offline} data directories are offline")),

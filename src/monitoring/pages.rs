@@ -35,7 +35,7 @@ pub(crate) async fn respond(collector: Arc<Collector>, request: PlainRequest) ->
         Ok(HealthPage::Ready) => ready(&collector),
         Ok(HealthPage::CaughtUp) => caught_up(&collector),
         Ok(HealthPage::MayStop) => may_stop(&collector).await,
-        Err(error) if error.status == 405 => text(405, "only GET is served here\n").with_header("allow", "GET,HEAD"),
+        Err(error) if error.status == 405 => text(405, "only GET is supported\n").with_header("allow", "GET,HEAD"),
         Err(_) => text(404, "try /metrics, /health/live, /health/ready, /health/caught-up or /health/may-stop\n"),
     }
 }

@@ -142,7 +142,7 @@ impl KafkaClient {
     pub async fn list_config_resources(&self, like: &ConfigResource) -> Result<Vec<String>, ClientError> {
         let request = ListConfigResourcesRequest::default().with_resource_types(vec![like.code()]);
         let listed = self.call(Destination::Any, 1..=1, &request, |response| {
-            Refusal::check(response.error_code, "the list of settings")?;
+            Refusal::check(response.error_code, "configuration resources")?;
             Ok(response.config_resources.iter().map(|found| found.resource_name.to_string()).collect())
         });
         listed.await
@@ -246,7 +246,7 @@ impl fmt::Display for ConfigResource {
         match self {
             ConfigResource::Topic(name) => write!(f, "topic {name}"),
             ConfigResource::Broker(id) => write!(f, "broker {id}"),
-            ConfigResource::BrokerDefaults => f.write_str("the defaults of brokers"),
+            ConfigResource::BrokerDefaults => f.write_str("the broker defaults"),
             ConfigResource::BrokerLoggers(id) => write!(f, "the loggers of broker {id}"),
             ConfigResource::Group(name) => write!(f, "group {name}"),
             ConfigResource::ClientMetrics(name) => write!(f, "client metrics {name}"),

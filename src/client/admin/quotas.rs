@@ -67,7 +67,7 @@ impl QuotaKind {
 
     /// The name in a sentence.
     pub fn noun(self) -> &'static str {
-        ["user", "client id", "IP address"][self as usize]
+        ["user", "client ID", "IP address"][self as usize]
     }
 }
 
@@ -81,7 +81,7 @@ impl QuotaOwner {
     }
 }
 
-/// `user alice with the default client id`.
+/// `user alice with the default client ID`.
 impl fmt::Display for QuotaOwner {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let parts = self.0.iter().map(|(kind, name)| match name {

@@ -187,14 +187,14 @@ impl Decodable for StreamsGroupAnswer {
     fn decode<B: ByteBuf>(buf: &mut B, _: i16) -> anyhow::Result<StreamsGroupAnswer> {
         let body = buf.copy_to_bytes(buf.remaining());
         let groups = FlexibleFields(Cursor::new(&body)).response().map_err(|malformed| anyhow!("{malformed}"))?;
-        groups.into_iter().next().ok_or_else(|| anyhow!("the response has no group"))
+        groups.into_iter().next().ok_or_else(|| anyhow!("the response contains no group"))
     }
 }
 
 // `Request` demands both directions of both messages.
 impl Decodable for StreamsGroupQuestion {
     fn decode<B: ByteBuf>(_: &mut B, _: i16) -> anyhow::Result<StreamsGroupQuestion> {
-        Err(anyhow!("a client reads no requests"))
+        Err(anyhow!("a client cannot decode requests"))
     }
 }
 
@@ -204,7 +204,7 @@ impl Encodable for StreamsGroupAnswer {
     }
 
     fn compute_size(&self, _: i16) -> anyhow::Result<usize> {
-        Err(anyhow!("a client writes no responses"))
+        Err(anyhow!("a client cannot encode responses"))
     }
 }
 

@@ -243,7 +243,7 @@ impl TakenRecords {
         batch: &Bytes,
     ) -> Result<Option<Offset>, BatchError> {
         if !crc_matches(batch) {
-            return Err(BatchError::Record("the checksum of the batch is wrong"));
+            return Err(BatchError::Record("batch checksum mismatch"));
         }
         let choice = RecordChoice { record_bytes_max: self.record_bytes_max, ..RecordChoice::since(run.from) };
         visit_bounded(batch, &choice, HEADERS_MAX, |record| {
@@ -252,7 +252,7 @@ impl TakenRecords {
                 Err(offset) => {
                     let most =
                         format!("{} bytes (see ottla.memory.bytes) or {HEADERS_MAX} headers", choice.record_bytes_max);
-                    let why = format!("{}, offset {offset}: the record has more than {most}", run.source);
+                    let why = format!("{}, offset {offset}: the record exceeds the limit of {most}", run.source);
                     self.failure = Some(ClientError::Unavailable { code: ErrorCode::MessageTooLarge, why });
                     return ControlFlow::Break(offset);
                 }

@@ -50,7 +50,7 @@ impl KafkaClient {
         if answers.is_empty() {
             // An error that stays, such as a refusal, says more than a broker that is away.
             let error = failures.into_iter().map(|(_, error)| error).min_by_key(|error| is_retriable(error.code()));
-            return Err(error.unwrap_or_else(|| unavailable("the cluster has no live broker".into())));
+            return Err(error.unwrap_or_else(|| unavailable("the cluster has no live brokers".into())));
         }
         let silent = failures.into_iter().map(|(node, error)| SilentNode { node, why: error.into() }).collect();
         Ok(Gathered { answers, silent })
@@ -58,14 +58,14 @@ impl KafkaClient {
 
     pub(super) async fn ask_briefly<I: Inquiry>(&self, node: BrokerId, body: Bytes) -> Result<I::Answer, ClientError> {
         let answer = self.env().timeout(ANSWER_TIMEOUT, self.ask_once::<I>(Destination::Node(node), body)).await;
-        let late = || unavailable(format!("broker {node} did not answer within {} seconds", ANSWER_TIMEOUT.as_secs()));
+        let late = || unavailable(format!("broker {node} did not respond within {} seconds", ANSWER_TIMEOUT.as_secs()));
         answer.unwrap_or_else(|| Err(late()))
     }
 
     async fn ask_once<I: Inquiry>(&self, to: Destination<'_>, body: Bytes) -> Result<I::Answer, ClientError> {
         let broker = self.routes.find(to, self.request_timeout).await?;
         let unreadable = |why: &str| {
-            let failure = PeerFailed::Unanswered(format!("{}: its answer cannot be read: {why}", broker.address));
+            let failure = PeerFailed::Unanswered(format!("{}: cannot decode the response: {why}", broker.address));
             ClientError::NoResponse { broker: broker.clone(), api: INQUIRY_API, failure }
         };
         let response = self.negotiator.inquire(&broker, body, self.request_timeout).await;
@@ -75,7 +75,7 @@ impl KafkaClient {
                 return serde_json::from_slice(rest).map_err(|why| unreadable(&why.to_string()));
             }
             let (code, message) = (ErrorCode::from_code(head.error_code), String::from_utf8_lossy(rest).into_owned());
-            let refusal = Refusal { code, subject: format!("the facts \"{}\"", I::NAME), message };
+            let refusal = Refusal { code, subject: format!("admin request \"{}\"", I::NAME), message };
             Err(ClientError::Refused { broker: broker.clone(), api: INQUIRY_API, refusal })
         });
         answer.inspect_err(|error| {

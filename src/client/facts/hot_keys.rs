@@ -106,7 +106,7 @@ impl KafkaClient {
     ) -> Result<BTreeMap<PartitionIndex, Range<Offset>>, ClientError> {
         let unknown = || ClientError::Unavailable {
             code: ErrorCode::UnknownTopicOrPartition,
-            why: format!("the topic {} does not exist", printable(topic)),
+            why: format!("topic {} does not exist", printable(topic)),
         };
         let partitions = self.topic(topic).await?.ok_or_else(unknown)?.partitions;
         let all: Vec<_> = partitions.iter().map(|partition| partition.partition_index).collect();
@@ -123,7 +123,7 @@ impl KafkaClient {
             }
         }
         if recent.len() < all.len() {
-            found.incomplete = Some(format!("{} did not answer", counted(all.len() - recent.len(), "partition")));
+            found.incomplete = Some(format!("{} did not respond", counted(all.len() - recent.len(), "partition")));
         }
         Ok(recent)
     }
@@ -180,9 +180,9 @@ impl HotKeys {
     pub fn basis(&self) -> String {
         let (sampled, offsets) =
             (counted(self.sampled, "record"), counted(self.offsets.values().sum::<u64>(), "offset"));
-        let time = self.window_ms.map_or("that are stored".into(), |ms| format!("of the last {}", time_span(ms)));
-        let gap = self.incomplete.as_ref().map(|why| format!(". It is incomplete: {why}")).unwrap_or_default();
-        format!("This is a sample: {sampled} from the {offsets} {time}{gap}")
+        let time = self.window_ms.map_or("in the topic".into(), |ms| format!("written in the last {}", time_span(ms)));
+        let gap = self.incomplete.as_ref().map(|why| format!(". The sample is incomplete: {why}")).unwrap_or_default();
+        format!("Based on a sample of {sampled} from the {offsets} {time}{gap}")
     }
 
     fn with_keys(self, KeyCounts(mut counts): KeyCounts) -> HotKeys {
@@ -207,7 +207,12 @@ impl HotKeys {
 impl fmt::Display for HotKeys {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         if let Some(FrequentKey { key, share, partitions, .. }) = self.hottest() {
-            write!(f, "The key \"{}\" is hot: it has about {} of the records", printable(key), percent(*share))?;
+            write!(
+                f,
+                "The key \"{}\" is hot: it accounts for about {} of the records",
+                printable(key),
+                percent(*share)
+            )?;
             return match partitions[..] {
                 [only] if self.offsets.len() > 1 => write!(f, ", all in partition {only}"),
                 _ => Ok(()),
@@ -217,10 +222,10 @@ impl fmt::Display for HotKeys {
             _ if self.offsets.values().all(|count| *count == 0) => f.write_str("The topic has no records"),
             _ if self.sampled == 0 => f.write_str("The sample has no records"),
             // The hot key may be in a part that was not read.
-            _ if self.incomplete.is_some() => f.write_str("The sample is incomplete, and has no hot key"),
+            _ if self.incomplete.is_some() => f.write_str("No hot key found, but the sample is incomplete"),
             Some(skew) => write!(f, "{skew}, but no single key is the cause"),
             None if self.keys.is_empty() => f.write_str("The records have no keys"),
-            None => f.write_str("No key is hot"),
+            None => f.write_str("No hot key found"),
         }
     }
 }
@@ -254,13 +259,16 @@ mod tests {
     #[test]
     fn a_key_is_hot_if_it_stands_out() {
         let hot = sample(&[(Some(b"a"), 10), (Some(b"big\n"), 70), (Some(b"\xff\x01"), 15), (None, 5)]);
-        assert_eq!(hot.to_string(), "The key \"big\\n\" is hot: it has about 70 % of the records, all in partition 1");
+        assert_eq!(
+            hot.to_string(),
+            "The key \"big\\n\" is hot: it accounts for about 70 % of the records, all in partition 1"
+        );
         assert_eq!((hot.keys[1].key.as_str(), hot.keys[1].is_hot, hot.keyless_share), ("0xff01", false, 0.05));
-        assert_eq!(hot.basis(), "This is a sample: 100 records from the 100 offsets that are stored");
-        assert_eq!(sample(&[(Some(b"a"), 40), (Some(b"b"), 30), (Some(b"c"), 30)]).to_string(), "No key is hot");
-        assert_eq!(sample(&[(Some(b"a"), 1)]).to_string(), "No key is hot");
+        assert_eq!(hot.basis(), "Based on a sample of 100 records from the 100 offsets in the topic");
+        assert_eq!(sample(&[(Some(b"a"), 40), (Some(b"b"), 30), (Some(b"c"), 30)]).to_string(), "No hot key found");
+        assert_eq!(sample(&[(Some(b"a"), 1)]).to_string(), "No hot key found");
         assert_eq!(sample(&[(None, 9)]).to_string(), "The records have no keys");
         let partial = HotKeys { incomplete: Some("too slow".into()), ..sample(&[(Some(b"a"), 1)]) };
-        assert_eq!(partial.to_string(), "The sample is incomplete, and has no hot key");
+        assert_eq!(partial.to_string(), "No hot key found, but the sample is incomplete");
     }
 }

@@ -88,7 +88,7 @@ impl fmt::Display for PartitionSkew {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let (partition, share, even) = (self.partition, percent(self.share), percent(1.0 / self.partitions as f64));
         match self.is_skewed {
-            true => write!(f, "Partition {partition} has {share} of the records, where an even share is {even}"),
+            true => write!(f, "Partition {partition} has {share} of the records; an even share would be {even}"),
             false => write!(f, "The records are spread evenly: the busiest partition has {share}"),
         }
     }
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn skew_is_twice_the_others_and_beyond_chance() {
         let skewed = skew(&[100.0, 700.0, 100.0, 100.0]).unwrap();
-        assert_eq!(skewed.to_string(), "Partition 1 has 70 % of the records, where an even share is 25 %");
+        assert_eq!(skewed.to_string(), "Partition 1 has 70 % of the records; an even share would be 25 %");
         assert!(!skew(&[400.0, 600.0]).unwrap().is_skewed);
         let mut thin = vec![1.0; 200];
         thin[7] = 5.0;

@@ -40,7 +40,9 @@ impl KafkaClient {
             let Gathered { answers, silent: mut unconfirmed } = self.ask_all(&OrdersInquiry { id: Some(id) }).await?;
             let behind = answers.iter().filter(|(_, list)| list.in_effect < id);
             let silent = unconfirmed.len();
-            unconfirmed.extend(behind.map(|(node, _)| SilentNode { node: *node, why: "it lacks the order".into() }));
+            unconfirmed.extend(
+                behind.map(|(node, _)| SilentNode { node: *node, why: "it has not received the job yet".into() }),
+            );
             if unconfirmed.len() == silent || self.env().now() >= deadline {
                 return Ok(GivenOrder { id, unconfirmed });
             }

@@ -110,9 +110,9 @@ impl NodeOverview {
             NodeStanding::Up => "up",
             NodeStanding::NotReady => "not ready",
             NodeStanding::Stopping => "stopping",
-            NodeStanding::Silent => "no answer",
+            NodeStanding::Silent => "unresponsive",
             NodeStanding::Fenced => "down",
-            NodeStanding::Unknown => "not known",
+            NodeStanding::Unknown => "unknown",
         }
     }
 
@@ -129,7 +129,7 @@ impl NodeOverview {
     pub fn restart(&self) -> Option<&'static str> {
         self.facts.as_ref().map(|facts| match facts.seems_safe_to_restart {
             true if facts.restart_notes.is_empty() => "safe",
-            true => "with an outage",
+            true => "causes an outage",
             false => "not now",
         })
     }
@@ -176,10 +176,10 @@ impl ProblemFinder<'_> {
         let details = condition.map(|condition| condition.details.as_str()).or(self.lost_quorum)?;
         let (grade, sentence, advice) = if self.has_quorum {
             let sentence = format!("{} cannot reach the active controller", capital(named(&cut_off)));
-            (ClusterGrade::Degraded, sentence, "Check the network and the listener of the controllers")
+            (ClusterGrade::Degraded, sentence, "Check the network and the controller listener")
         } else {
-            let sentence = "The quorum is lost: no leader can be elected, and no topic can be changed".into();
-            (ClusterGrade::Impaired, sentence, "Start the controllers that do not answer: most voters must run")
+            let sentence = "The quorum is lost: leaders cannot be elected and topics cannot be changed".into();
+            (ClusterGrade::Impaired, sentence, "Start the missing controllers: a majority of voters is required")
         };
         let problem = ClusterProblem::new(grade, ProblemSubject::Nodes, sentence, advice);
         Some(ClusterProblem { details: vec![details.to_owned()], ..problem })
@@ -190,13 +190,13 @@ impl ProblemFinder<'_> {
         let ClusterSurvey { offline, under_min_isr, under_replicated, .. } = self.survey;
         let kinds = [
             (offline, Impaired, ["is offline", "are offline"]),
-            (under_min_isr, Impaired, ["refuses records with acks=all", "refuse records with acks=all"]),
+            (under_min_isr, Impaired, ["is rejecting writes with acks=all", "are rejecting writes with acks=all"]),
             (under_replicated, Degraded, ["is under-replicated", "are under-replicated"]),
         ];
         kinds.into_iter().filter(|(troubled, ..)| troubled.count > 0).map(|(troubled, grade, verbs)| {
             let (subject, verb) = (counted(troubled.count, "partition"), verbs[usize::from(troubled.count > 1)]);
             let (cause, advice) = self.cause(troubled);
-            let sentence = format!("{subject} {verb}, because {cause}");
+            let sentence = format!("{subject} {verb} because {cause}");
             let problem = ClusterProblem::new(grade, ProblemSubject::Partitions, sentence, advice);
             ClusterProblem { partitions: troubled.named.clone(), ..problem }
         })
@@ -209,21 +209,33 @@ impl ProblemFinder<'_> {
             (
                 |node| node.standing == NodeStanding::Fenced,
                 ["is down", "are down"],
-                "Start the missing nodes: their replicas then catch up by themselves",
+                "Start the missing nodes; their replicas will catch up automatically",
             ),
-            (|node| node.standing == NodeStanding::Stopping, ["is stopping", "are stopping"], "Stop no other node now"),
-            (|node| node.standing == NodeStanding::Silent, ["does not answer", "do not answer"], "Check its log"),
+            (
+                |node| node.standing == NodeStanding::Stopping,
+                ["is stopping", "are stopping"],
+                "Do not stop other nodes",
+            ),
+            (
+                |node| node.standing == NodeStanding::Silent,
+                ["is not responding", "are not responding"],
+                "Check the node's log",
+            ),
             (
                 |node| node.disks.iter().any(|disk| disk.is_offline),
-                ["has lost a disk", "have lost disks"],
-                "Replace the disk, and restart the node",
+                ["has a failed disk", "have failed disks"],
+                "Replace the disk and restart the node",
             ),
             (
                 |node| node.condition(DISK_STALLED).is_some(),
                 ["has a stalled disk", "have stalled disks"],
-                "Check the disk: its replicas return when it responds again",
+                "Check the disk: its replicas rejoin the ISR when it recovers",
             ),
-            (|_| true, ["has not caught up", "have not caught up"], "If this lasts, check the disks and the network"),
+            (
+                |_| true,
+                ["has not caught up", "have not caught up"],
+                "If this persists, check the disks and the network",
+            ),
         ];
         for (applies, verbs, advice) in causes {
             let nodes = self.nodes.iter().filter(|node| troubled.missing.contains_key(&node.id) && applies(node));
@@ -231,19 +243,19 @@ impl ProblemFinder<'_> {
                 return (format!("{} {}", named(nodes), verbs[usize::from(nodes.len() > 1)]), advice);
             }
         }
-        ("no replica is known to have every record".into(), "Start the broker that led last")
+        ("no replica is known to have every record".into(), "Start the broker that was the last leader")
     }
 
     fn disks(&self) -> impl Iterator<Item = ClusterProblem> {
         let disks = self.nodes.iter().flat_map(|node| node.disks.iter().map(|disk| (node.id, disk)));
         disks.filter(|(_, disk)| disk_state(disk).1 > ClusterGrade::Well).map(|(node, disk)| {
-            let make_room = "Lower the retention of large topics, delete records, or enlarge the disk";
+            let make_room = "Reduce the retention of large topics, delete records, or expand the disk";
             let (what, advice) = match disk.free_bytes.unwrap_or(0) {
-                _ if disk.is_offline => ("has failed".into(), "The node's log says why. Mend it, and restart the node"),
-                _ if disk.is_full => ("is full, so records for it are refused".into(), make_room),
-                free => (format!("is nearly full: {} are free", byte_size(free)), make_room),
+                _ if disk.is_offline => ("has failed".into(), "Check the node's log, fix the disk, and restart"),
+                _ if disk.is_full => ("is full and is rejecting writes".into(), make_room),
+                free => (format!("is nearly full: {} free", byte_size(free)), make_room),
             };
-            let sentence = format!("A disk of node {node} {what}");
+            let sentence = format!("A disk on node {node} {what}");
             let problem = ClusterProblem::new(disk_state(disk).1, ProblemSubject::Disks, sentence, advice);
             ClusterProblem { details: vec![disk.path.clone()], ..problem }
         })
@@ -252,22 +264,22 @@ impl ProblemFinder<'_> {
     fn absent_nodes(&self) -> impl Iterator<Item = ClusterProblem> {
         self.nodes.iter().filter_map(|node| {
             let (led, mut grade) = (node.broker.as_ref().map_or(0, |broker| broker.led), ClusterGrade::Degraded);
-            let look = "Check its log and its network";
+            let look = "Check the node's log and network connection";
             let (what, advice) = match node.standing {
                 NodeStanding::Fenced => (
                     "is down: the controller has fenced it".into(),
-                    "Start it. If it is gone for good, move its replicas and unregister it",
+                    "Start the node. If it is permanently lost, reassign its replicas and unregister it",
                 ),
-                NodeStanding::Stopping => ("is stopping".into(), "Stop no other node now"),
+                NodeStanding::Stopping => ("is stopping".into(), "Do not stop other nodes"),
                 NodeStanding::NotReady => ("is not ready".into(), look),
                 NodeStanding::Silent if led > 0 => {
                     grade = ClusterGrade::Impaired;
-                    (format!("does not answer, and it leads {}", counted(led, "partition")), look)
+                    (format!("is not responding and leads {}", counted(led, "partition")), look)
                 }
-                NodeStanding::Silent if node.broker.is_some() => ("does not answer".into(), look),
+                NodeStanding::Silent if node.broker.is_some() => ("is not responding".into(), look),
                 _ if node.is_silent_voter => (
-                    "does not answer the quorum, which now survives one failure less".into(),
-                    "Start it, or remove it from a dynamic quorum. Stop no other voter before that",
+                    "is not responding, so the quorum can tolerate one fewer failure".into(),
+                    "Start the node, or remove it if the quorum is dynamic. Do not stop another voter until then",
                 ),
                 _ => return None,
             };

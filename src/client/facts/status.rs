@@ -58,7 +58,7 @@ impl KafkaClient {
             Some(Ok(None)) => NodeReply::NotAllowed,
             Some(Err(error)) if error.lacks_facts() => NodeReply::WithoutFacts,
             Some(Err(error)) => NodeReply::Silent(error.into()),
-            None => NodeReply::Silent(format!("no answer within {} seconds", ANSWER_TIMEOUT.as_secs())),
+            None => NodeReply::Silent(format!("no response within {} seconds", ANSWER_TIMEOUT.as_secs())),
         }
     }
 
@@ -102,7 +102,7 @@ fn survey(live: &[BrokerDescription], topics: &[TopicDescription]) -> ClusterSur
             let name = (topic.name.as_str(), partition.index);
             let (in_sync, replicas) = (partition.isr.len(), partition.replicas.iter());
             if partition.leader.is_none() {
-                survey.offline.note(name, replicas.map(|id| id.0), || "no replica that may lead is up".into());
+                survey.offline.note(name, replicas.map(|id| id.0), || "no eligible replica is online".into());
             } else if in_sync < replicas.len() {
                 let why = || format!("{in_sync} of {} replicas in sync", partition.replicas.len());
                 let missing = replicas.filter(|id| !partition.isr.contains(id)).map(|id| id.0);

@@ -97,7 +97,7 @@ impl KafkaClient {
         for (done, write) in writes.iter().enumerate() {
             self.write_abort_marker(write).await.map_err(|error| match done {
                 0 => error,
-                _ => error.about(format_args!("after {}, {}", counted(done, "aborted partition"), place(write))),
+                _ => error.about(format_args!("after aborting in {}, {}", counted(done, "partition"), place(write))),
             })?;
         }
         Ok(writes)
@@ -245,12 +245,12 @@ impl OpenTransactions {
     /// The hanging transaction of a producer, or the sentence why it has none.
     pub fn hanging(&self, producer_id: ProducerId) -> Result<&UnendedTransaction, String> {
         let Some(first) = self.transactions.iter().find(|one| one.producer_id == producer_id) else {
-            return Err(format!("No transaction of producer {producer_id} is open in a topic that you may read"));
+            return Err(format!("Producer {producer_id} has no open transaction in any topic that you can read"));
         };
         match first.standing {
             TransactionStanding::Hanging => Ok(first),
-            TransactionStanding::Coordinated => Err(format!("{} does not hang. {}", first.name(), first.advice())),
-            TransactionStanding::Unknown => Err(format!("{} is not known to hang. {}", first.name(), first.advice())),
+            TransactionStanding::Coordinated => Err(format!("{} is not hanging. {}", first.name(), first.advice())),
+            TransactionStanding::Unknown => Err(format!("{} may not be hanging. {}", first.name(), first.advice())),
         }
     }
 }
@@ -262,10 +262,10 @@ impl fmt::Display for OpenTransactions {
             Some(first) if first.holds_back() => first.fmt(f),
             Some(_) => {
                 let (open, limit) = (counted(self.transactions.len(), "open transaction"), LONG_TRANSACTION_MS);
-                write!(f, "No consumer is held back: {open}, none for longer than {}", time_span(limit))
+                write!(f, "No consumers are blocked: {open}, none older than {}", time_span(limit))
             }
-            None if self.silent.is_empty() => f.write_str("No transaction is open"),
-            None => f.write_str("No transaction is open on the nodes that have answered"),
+            None if self.silent.is_empty() => f.write_str("No open transactions"),
+            None => f.write_str("No open transactions on the nodes that responded"),
         }
     }
 }
@@ -293,22 +293,24 @@ impl UnendedTransaction {
 
     /// How it will end, without the last full stop.
     pub fn advice(&self) -> String {
-        let restart = "A new producer with the same transactional.id aborts it at once";
+        let restart = "Starting a producer with the same transactional.id aborts it immediately";
         match (self.standing, self.timeout_ms) {
-            (TransactionStanding::Hanging, _) => "No coordinator knows it, so it stays open until it is aborted".into(),
-            (TransactionStanding::Unknown, _) => "A coordinator that might know it has not answered".into(),
-            _ if self.state != "Ongoing" => "It has ended, and its markers are being written: check the leaders".into(),
-            (_, None) => format!("It has no timeout: only its producer ends it. {restart}"),
+            (TransactionStanding::Hanging, _) => {
+                "No coordinator tracks it, so it stays open until it is aborted".into()
+            }
+            (TransactionStanding::Unknown, _) => "A coordinator that might own it did not respond".into(),
+            _ if self.state != "Ongoing" => "It has ended and its markers are being written; check the leaders".into(),
+            (_, None) => format!("It has no timeout: only its producer can end it. {restart}"),
             (_, Some(timeout_ms)) => {
                 let left = time_span(timeout_ms.saturating_sub(self.age_ms).max(1000));
-                format!("Unless its producer ends it, its coordinator aborts it in about {left}. {restart}")
+                format!("Unless its producer ends it, the coordinator will abort it in about {left}. {restart}")
             }
         }
     }
 
     fn name(&self) -> String {
         match &self.transactional_id {
-            Some(id) => format!("The transaction \"{}\"", printable(id)),
+            Some(id) => format!("Transaction \"{}\"", printable(id)),
             None => format!("The transaction of producer {}", self.producer_id),
         }
     }
@@ -318,12 +320,12 @@ impl UnendedTransaction {
 impl fmt::Display for UnendedTransaction {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let state = match self.is_hanging() {
-            true => "hangs".to_owned(),
+            true => "is hanging".to_owned(),
             false => format!("has been open for {}", time_span(self.age_ms)),
         };
         let groups = first_and_more(self.waiting_groups.iter().map(|group| format!("\"{}\"", printable(group))));
-        let held = if groups.is_empty() { "read_committed consumers".into() } else { format!("the group {groups}") };
-        write!(f, "{} {state}, and holds back {held} in {}", self.name(), self.places())
+        let held = if groups.is_empty() { "read_committed consumers".into() } else { format!("group {groups}") };
+        write!(f, "{} {state} and is blocking {held} in {}", self.name(), self.places())
     }
 }
 
@@ -392,9 +394,9 @@ mod tests {
     fn the_sentence_names_the_transaction_and_what_it_holds_back() {
         let mut found = judge(Some(("Ongoing", 0)), &[0, 1], 0);
         found.transactions[0].waiting_groups.extend(["a".into(), "b".into()]);
-        let open = "The transaction \"pay\" has been open for 9 s, and holds back the group \"a\" and 1 more in t-0";
+        let open = "Transaction \"pay\" has been open for 9 s and is blocking group \"a\" and 1 more in t-0";
         assert_eq!(found.to_string(), open);
-        let hangs = "The transaction of producer 7 hangs, and holds back read_committed consumers in t-0";
+        let hangs = "The transaction of producer 7 is hanging and is blocking read_committed consumers in t-0";
         assert_eq!(judge(None, &[0, 1], 0).to_string(), hangs);
     }
 }

@@ -13,7 +13,7 @@ use ottla_base::phrases::counted;
 pub struct ClusterStatus {
     pub cluster_id: String,
     pub grade: ClusterGrade,
-    /// That the cluster is well, or else its first problem. Without a full stop.
+    /// That the cluster is healthy, or else its first problem. Without a full stop.
     pub sentence: String,
     /// The gravest first.
     pub problems: Vec<ClusterProblem>,
@@ -95,14 +95,14 @@ impl ClusterFindings {
     }
 
     fn all_is_well(&self, nodes: usize) -> String {
-        let scope = if self.source == StatusSource::Metadata { ", as far as you may see" } else { "" };
+        let scope = if self.source == StatusSource::Metadata { ", as far as your permissions show" } else { "" };
         let nodes = if nodes == 1 { "its node is up".into() } else { format!("all {nodes} nodes are up") };
         let partitions = match self.survey.partitions {
             0 => String::new(),
             1 => ", and its partition is in sync".into(),
             count => format!(", and all {} are in sync", counted(count, "partition")),
         };
-        format!("The cluster is well{scope}: {nodes}{partitions}")
+        format!("The cluster is healthy{scope}: {nodes}{partitions}")
     }
 
     fn nodes(&self) -> Vec<NodeOverview> {
@@ -198,15 +198,15 @@ mod tests {
     #[test]
     fn the_sentence_names_the_gravest_problem_and_its_cause() {
         use ClusterGrade::*;
-        check(&[], |_, _| {}, Well, "The cluster is well: all 4 nodes are up, and all 6 partitions are in sync");
-        check(&[2], |_, _| {}, Impaired, "Node 2 does not answer, and it leads 2 partitions");
-        check(&[3], |_, report| fence(report), Degraded, "6 partitions are under-replicated, because node 3 is down");
+        check(&[], |_, _| {}, Well, "The cluster is healthy: all 4 nodes are up, and all 6 partitions are in sync");
+        check(&[2], |_, _| {}, Impaired, "Node 2 is not responding and leads 2 partitions");
+        check(&[3], |_, report| fence(report), Degraded, "6 partitions are under-replicated because node 3 is down");
         let offline = |_, report: &mut NodeReport| {
             fence(report);
             report.cluster.offline.note(("t", 0), [3], String::new);
         };
-        check(&[3], offline, Impaired, "1 partition is offline, because node 3 is down");
-        let lost = "The quorum is lost: no leader can be elected, and no topic can be changed";
+        check(&[3], offline, Impaired, "1 partition is offline because node 3 is down");
+        let lost = "The quorum is lost: leaders cannot be elected and topics cannot be changed";
         check(&[2, 3], |_, report| lose_controller(report), Impaired, lost);
         let cut_off = |node, report: &mut NodeReport| {
             if node == 1 {
@@ -217,9 +217,9 @@ mod tests {
         let full = |node, report: &mut NodeReport| {
             report.own.disks.push(DiskFacts { is_full: node == 2, ..DiskFacts::default() });
         };
-        check(&[], full, Impaired, "A disk of node 2 is full, so records for it are refused");
+        check(&[], full, Impaired, "A disk on node 2 is full and is rejecting writes");
         let voter = |_, report: &mut NodeReport| report.quorum.as_mut().unwrap().members[0].answers = false;
-        check(&[], voter, Degraded, "Node 9 does not answer the quorum, which now survives one failure less");
+        check(&[], voter, Degraded, "Node 9 is not responding, so the quorum can tolerate one fewer failure");
     }
 
     #[test]
@@ -228,7 +228,7 @@ mod tests {
             lose_controller(report);
             report.voters = vec![9];
         });
-        assert_eq!(lost.nodes.last().map(|it| (it.id, it.roles(), it.state())), Some((9, "controller", "not known")));
+        assert_eq!(lost.nodes.last().map(|it| (it.id, it.roles(), it.state())), Some((9, "controller", "unknown")));
     }
 
     #[test]

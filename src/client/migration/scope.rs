@@ -52,7 +52,8 @@ impl NameChoice {
         let set = |patterns: &[String]| {
             // Checked alone, since a pattern such as `a)|(b` would break out of its anchors.
             for pattern in patterns {
-                RegexSet::new([pattern]).map_err(|_| format!("{what}: {pattern:?} is no regular expression"))?;
+                RegexSet::new([pattern])
+                    .map_err(|_| format!("{what}: {pattern:?} is not a valid regular expression"))?;
             }
             let whole = patterns.iter().map(|pattern| format!("^(?:{pattern})$"));
             RegexSetBuilder::new(whole).dot_matches_new_line(true).build().map_err(|why| format!("{what}: {why}"))
@@ -62,7 +63,7 @@ impl NameChoice {
     }
 
     pub fn of_topics(patterns: &TopicPatterns) -> Result<NameChoice, String> {
-        NameChoice::new("the topics", &patterns.include, &patterns.exclude)
+        NameChoice::new("topics", &patterns.include, &patterns.exclude)
     }
 
     pub fn has(&self, name: &str) -> bool {
@@ -79,7 +80,9 @@ impl AclChoice {
         let expression = |rule: &String| {
             let fields: Vec<&str> = rule.split(';').map(str::trim).collect();
             if fields.len() > 5 {
-                return Err(format!("acls: {rule:?} has more than type;name;operation;permission;principal"));
+                return Err(format!(
+                    "acls: {rule:?} has too many fields: expected type;name;operation;permission;principal"
+                ));
             }
             let field = |at: usize| match fields.get(at).copied().unwrap_or_default() {
                 "" | "*" => ".*".to_owned(),

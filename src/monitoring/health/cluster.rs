@@ -44,14 +44,17 @@ pub fn describe(image: &ClusterImage, node: BrokerId) -> String {
         lines += &format!("broker {} is fenced\n", broker.id);
     }
     for (broker, count) in out_of_sync(image, node) {
-        lines += &format!("{} of what this broker leads not in sync on broker {broker}\n", counted(count, "replica"));
+        lines += &format!(
+            "{} not in sync on broker {broker}, in partitions led by this broker\n",
+            counted(count, "replica")
+        );
     }
     let mut offline = offline_partitions(image);
     for OfflinePartition { topic, index, partition } in offline.by_ref().take(NAMED_MAX) {
         lines += &format!("{topic}-{index} has no leader: {}\n", why_offline(image, partition));
     }
     if let more @ 1.. = offline.count() {
-        lines += &format!("{} more without a leader\n", counted(more, "partition"));
+        lines += &format!("{} without a leader\n", counted(more, "more partition"));
     }
     lines
 }
@@ -62,7 +65,7 @@ pub fn why_offline(image: &ClusterImage, partition: &PartitionRegistration) -> S
     let eligible: Vec<BrokerId> = partition.isr.iter().chain(&partition.elr).copied().collect();
     if eligible.is_empty() {
         let last = match partition.last_known_elr.first() {
-            Some(last) => format!("; broker {last} led last"),
+            Some(last) => format!("; last leader: broker {last}"),
             None => String::new(),
         };
         return format!("no replica is known to have every record{last}");
@@ -77,8 +80,8 @@ fn state(image: &ClusterImage, partition: &PartitionRegistration, id: BrokerId) 
         None => "is not registered",
         Some(broker) if broker.fenced => "is fenced",
         Some(broker) if broker.shutting_down.is_some() => "is shutting down",
-        Some(broker) if !broker.has_online(partition.directory(id)) => "has lost the directory",
-        Some(_) => "is about to lead",
+        Some(broker) if !broker.has_online(partition.directory(id)) => "has an offline data directory",
+        Some(_) => "is about to become the leader",
     }
 }
 
@@ -122,10 +125,10 @@ mod tests {
             partition(4, &[3, 1], &[], &[], None),
         ]);
         let expected = "broker 3 is fenced\n\
-                        1 replica of what this broker leads not in sync on broker 3\n\
+                        1 replica not in sync on broker 3, in partitions led by this broker\n\
                         orders-2 has no leader: broker 3 is fenced\n\
                         orders-3 has no leader: broker 3 is fenced, broker 4 is not registered\n\
-                        orders-4 has no leader: no replica is known to have every record; broker 3 led last\n";
+                        orders-4 has no leader: no replica is known to have every record; last leader: broker 3\n";
         assert_eq!(describe(&image, BrokerId(1)), expected);
     }
 
@@ -134,7 +137,7 @@ mod tests {
         let image = cluster((0..14).map(|index| partition(index, &[3], &[3], &[], None)).collect());
         let lines = describe(&image, BrokerId(1));
         assert_eq!(lines.lines().count(), 1 + NAMED_MAX + 1, "{lines}");
-        assert!(lines.ends_with("4 partitions more without a leader\n"), "{lines}");
+        assert!(lines.ends_with("4 more partitions without a leader\n"), "{lines}");
     }
 
     #[test]

@@ -21,13 +21,13 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
     let mut add = |condition, details| found.push(HealthFinding { condition, details });
     for (path, fault) in faults {
         let (condition, what) = match fault {
-            DirectoryFault::WritesHang => (&Condition::DISK_STALLED, "a write does not complete"),
-            DirectoryFault::ReadsHang => (&Condition::DISK_STALLED, "a read does not complete"),
-            DirectoryFault::ReadsFail => (&Condition::DISK_STALLED, "reads return I/O errors"),
-            DirectoryFault::MetadataHangs => {
-                (&Condition::DISK_STALLED, "a write of this node's metadata does not complete")
+            DirectoryFault::WritesHang => (&Condition::DISK_STALLED, "a write is hanging"),
+            DirectoryFault::ReadsHang => (&Condition::DISK_STALLED, "a read is hanging"),
+            DirectoryFault::ReadsFail => (&Condition::DISK_STALLED, "reads are failing with I/O errors"),
+            DirectoryFault::MetadataHangs => (&Condition::DISK_STALLED, "a metadata write is hanging"),
+            DirectoryFault::Probation => {
+                (&Condition::DISK_PROBATION, "its replicas will rejoin the ISR within two minutes")
             }
-            DirectoryFault::Probation => (&Condition::DISK_PROBATION, "its replicas rejoin the ISR within two minutes"),
         };
         add(condition, format!("{}: {what}", path.display()));
     }
@@ -44,7 +44,7 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
         named(&missing_logs, |partition| format!("{partition:?} has lost its log, and no other broker leads it"));
     lost.into_iter().for_each(|line| add(&Condition::INDEX_DAMAGED, line));
     if let Some(panic) = recorded_panics().filter(|panic| services.env.now() < panic.at + PANIC_SHOWN) {
-        add(&Condition::TASK_PANICKED, format!("{} since startup, the last at {}", panic.count, panic.location));
+        add(&Condition::TASK_PANICKED, format!("{} since startup, most recently at {}", panic.count, panic.location));
     }
     if let figures @ ottla_base::log_queue::LogOutputFigures { is_dropping: true, .. } = log_output_figures() {
         add(&Condition::LOG_BLOCKED, format!("{} lines dropped since startup", figures.dropped_lines));
@@ -55,12 +55,11 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
 /// The reason not to stop this node that the ISRs do not show.
 pub(super) fn objection(services: &Services) -> Option<String> {
     let is_needed = DiskCare(&services.partitions).is_repair_source(&services.env);
-    is_needed
-        .then(|| "another broker repairs a damaged replica from this node, which may have the last good copy".into())
+    is_needed.then(|| "another broker is repairing a replica from this node, which may have the last good copy".into())
 }
 
 fn named<T>(all: &[T], line: impl Fn(&T) -> String) -> Vec<String> {
-    let more = (all.len() > NAMED_MAX).then(|| format!("and {} more", counted(all.len() - NAMED_MAX, "partition")));
+    let more = (all.len() > NAMED_MAX).then(|| format!("and {}", counted(all.len() - NAMED_MAX, "more partition")));
     all.iter().take(NAMED_MAX).map(line).chain(more).collect()
 }
 
@@ -71,5 +70,5 @@ fn describe(DamagedReplica { partition, offsets, failure }: &DamagedReplica) -> 
     if failure.may_have_copy {
         return format!("{place}: {}. A good copy may still exist", failure.reason);
     }
-    format!("{place}: {}. To give them up: ottla skip-damaged --topic {topic} --partition {index}", failure.reason)
+    format!("{place}: {}. To discard them, run: ottla skip-damaged --topic {topic} --partition {index}", failure.reason)
 }

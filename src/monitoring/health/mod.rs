@@ -43,7 +43,7 @@ const JUST_STARTED: Duration = Duration::from_secs(10);
 /// How often `may_stop` looks whether the voters have answered anew.
 const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
 
-const NO_CONTROLLER: &str = "no active controller answers, so the state of the cluster is not known";
+const NO_CONTROLLER: &str = "no active controller is responding, so the cluster state is unknown";
 
 /// The health of a node.
 pub struct Health {
@@ -106,7 +106,7 @@ impl Health {
             found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
         }
         if self.services.env.memory().has_rejected_lately(self.services.env.wall_ms()) {
-            let details = "in the last minute; this node's log names the limit".to_owned();
+            let details = "within the last minute; see this node's log for the limit".to_owned();
             found.push(HealthFinding { condition: &ottla_metrics::STATE_LIMITED, details });
         }
         found.extend(disks::findings(&self.services));
@@ -139,7 +139,7 @@ impl Health {
         let (services, last) = (&self.services, self.last.lock().clone());
         let Some(view) = &last.view else { return Some(NO_CONTROLLER) };
         if services.metadata.applied_end() < view.committed {
-            return Some("this node lacks metadata");
+            return Some("this node's metadata is not up to date");
         }
         let (config, image) = (services.config.load(), services.metadata.image());
         // Before its new registration, the ISRs in the image are those of its last run.
@@ -148,7 +148,7 @@ impl Health {
             return Some("the controller has not unfenced this broker yet");
         }
         if self.replicas_behind(&image) > 0 {
-            return Some("replicas of this node are not in the ISR yet");
+            return Some("replicas on this node are not in the ISR yet");
         }
         let joins = config.broker().controller_quorum_auto_join_enable || self.has_been_voter.load(Ordering::Relaxed);
         let behind = view.voter_behind(self.identity(), joins);
@@ -217,15 +217,15 @@ impl Health {
         let (survey, mut objections) = (self.survey(&image), view.objections(me, &image));
         objections.extend(survey.objections.iter().cloned().chain(disks::objection(&self.services)));
         if applied_end < view.committed {
-            objections.push("this node lacks metadata, so the ISRs are not known".into());
+            objections.push("this node's metadata is not up to date, so the ISRs are unknown".into());
         }
         match survey.too_few_replicas {
             _ if !objections.is_empty() => Err(objections),
             _ if view.is_alone(me, &image) => {
-                Ok(vec!["this node is the whole cluster: nothing is served without it".into()])
+                Ok(vec!["this is the only node: stopping it makes the cluster unavailable".into()])
             }
             0 => Ok(Vec::new()),
-            count => Ok(vec![format!("{} with too few replicas to do without this node", counted(count, "partition"))]),
+            count => Ok(vec![format!("{} would have too few replicas without this node", counted(count, "partition"))]),
         }
     }
 
@@ -281,7 +281,7 @@ impl Health {
         match &best {
             Some(view) => found.extend(view.findings(self.identity())),
             None => {
-                let details = if silent.is_empty() { "no leader is elected".into() } else { silent.join("; ") };
+                let details = if silent.is_empty() { "no leader has been elected".into() } else { silent.join("; ") };
                 found.insert(0, HealthFinding { condition: &Condition::NO_CONTROLLER, details });
             }
         }

@@ -85,8 +85,8 @@ impl QuorumView {
         let mut found = Vec::new();
         if me.directory.is_some() && self.own_voter(me).is_none() {
             let details = match self.state.voters.iter().find(|voter| voter.id == me.node) {
-                Some(old) => format!("{} is its earlier disk; remove that voter and add this one", named(old)),
-                None => "it has no vote until it is added to the voters".to_owned(),
+                Some(old) => format!("{} refers to its previous disk; remove that voter and add this one", named(old)),
+                None => "it cannot vote until it is added as a voter".to_owned(),
             };
             found.push(HealthFinding { condition: &Condition::OBSERVER, details });
         }
@@ -94,11 +94,11 @@ impl QuorumView {
         for voter in &self.state.voters {
             if !self.answers(voter) {
                 let details =
-                    format!("{}, one of {count}, is silent towards controller {}", named(voter), self.state.leader);
+                    format!("{} (one of {count}) is not responding to controller {}", named(voter), self.state.leader);
                 found.push(HealthFinding { condition: &Condition::VOTER_SILENT, details });
             } else if self.lags(voter) {
                 let behind = self.state.high_watermark.saturating_sub(voter.log_end.max(0));
-                let details = format!("{} is {behind} entries of metadata behind", named(voter));
+                let details = format!("{} is {behind} metadata entries behind", named(voter));
                 found.push(HealthFinding { condition: &Condition::VOTER_LAGS, details });
             }
         }
@@ -110,7 +110,7 @@ impl QuorumView {
     pub fn voter_behind(&self, me: OwnIdentity, joins: bool) -> Option<&'static str> {
         me.directory?;
         match self.own_voter(me) {
-            Some(own) => (!self.counts(own)).then_some("the voter of this node has not caught up"),
+            Some(own) => (!self.counts(own)).then_some("this controller has not caught up with the metadata log"),
             None => (joins || self.has_voter(me.node)).then_some("this controller is not a voter yet"),
         }
     }
@@ -138,12 +138,12 @@ impl QuorumView {
         let (all, needed) = (self.state.voters.len(), self.majority());
         if left < needed {
             objections
-                .push(format!("the quorum would be lost: it needs {needed} of {all} voters, and {left} would be left"));
+                .push(format!("the quorum would be lost: it needs {needed} of {all} voters, and {left} would remain"));
         }
         // Until it is fenced, a broker that is gone stays in every ISR.
         let unfenced = image.brokers.iter().filter(|broker| !broker.fenced && broker.id != me.node);
         for broker in unfenced.filter(|broker| self.is_gone(broker.id)) {
-            objections.push(format!("broker {} does not answer and is not fenced yet", broker.id));
+            objections.push(format!("broker {} is not responding and is not fenced yet", broker.id));
         }
         objections
     }
@@ -219,7 +219,7 @@ mod tests {
         assert!(!may_stop(&[good; 2]) && !may_stop(&[good, good, silent]) && !may_stop(&[good, good, behind]));
         assert!(!view(&[good]).objections(ME, &with_broker(2)).is_empty(), "broker 2 needs its controller");
         let unfenced = view(&[good, good, good, good, silent]).objections(ME, &with_broker(5));
-        assert_eq!(unfenced, ["broker 5 does not answer and is not fenced yet"]);
+        assert_eq!(unfenced, ["broker 5 is not responding and is not fenced yet"]);
         assert_eq!(view(&[good; 3]).objections(ME, &with_broker(4)).len(), 1, "the leader has never heard of it");
         let leaving = Broker { shutting_down: Some(5), ..Broker::plain(3) };
         let image = ClusterImage::default().replay(&[MetadataRecord::RegisterBroker(leaving)]);
@@ -232,7 +232,7 @@ mod tests {
             |view: &QuorumView, me| view.findings(me).iter().map(|one| one.condition.name).collect::<Vec<_>>();
         let seen = view(&[(5000, 10), (0, 10), (0, 3)]);
         assert_eq!(conditions(&seen, ME), ["voter_silent", "voter_lags"]);
-        assert!(seen.findings(ME)[1].details.ends_with("is 7 entries of metadata behind"));
+        assert!(seen.findings(ME)[1].details.ends_with("is 7 metadata entries behind"));
         let replaced = OwnIdentity { directory: Some(KafkaUuid(999)), ..ME };
         assert_eq!(conditions(&seen, replaced)[0], "only_observer");
         assert!(seen.voter_behind(replaced, false).is_some() && seen.voter_behind(ME, false).is_some());

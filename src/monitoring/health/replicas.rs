@@ -57,7 +57,7 @@ impl ReplicaSurvey {
             }
         }
         if endangered > NAMED_MAX {
-            survey.objections.push(format!("and {} more", counted(endangered - NAMED_MAX, "partition")));
+            survey.objections.push(format!("and {}", counted(endangered - NAMED_MAX, "more partition")));
         }
         survey
     }

@@ -42,10 +42,10 @@ impl TierHealth {
                 (&Condition::TIER_OTHER_OWNER, image.tier.owner.other.map(|it| other_owner(image, it))),
                 (&Condition::TIER_FAILS, failing(&meters.failures(), settings, now_ms)),
                 (&Condition::TIER_LAGS, self.lagging(services, settings)),
-                (&Condition::RESTORE_POINT_OLD, age_ms.map(|ms| format!("none was written for {}", time_span(ms)))),
+                (&Condition::RESTORE_POINT_OLD, age_ms.map(|ms| format!("last written {} ago", time_span(ms)))),
             ]);
         } else if config.has_role("broker") && needs_tier(image) {
-            let details = "ottla.tier.url is not set on this broker, and topics have records in the tier";
+            let details = "ottla.tier.url is not set on this broker, but topics have records in tiered storage";
             all.push((&Condition::TIER_FAILS, Some(details.into())));
         }
         all.into_iter()
@@ -61,7 +61,7 @@ impl TierHealth {
             let late: Vec<_> = partitions.map(|it| it.sizes).filter(|sizes| sizes.lag_ms > limit_ms).collect();
             let details = late.iter().map(|sizes| sizes.lag_ms).max().map(|lag_ms| {
                 let bytes = byte_size(late.iter().map(|sizes| sizes.lag_bytes).sum());
-                format!("{bytes} of {}, due for {}", counted(late.len(), "partition"), time_span(lag_ms))
+                format!("{bytes} in {}, overdue by {}", counted(late.len(), "partition"), time_span(lag_ms))
             });
             *kept = (Some(began + (services.env.now() - began) * KEPT_FACTOR), details);
         }
@@ -76,14 +76,16 @@ fn late_ms(interval_ms: i64, intervals: i64) -> i64 {
 fn other_owner(image: &ClusterImage, generation: i64) -> String {
     match TierStanding::of(image) {
         TierStanding::Recovered(_) | TierStanding::Rebuilding(_) => {
-            "the manifest is being read from the bucket; until then, tiered topics accept no records".into()
+            "the manifest is being read from the bucket; tiered topics reject writes until that completes".into()
         }
-        TierStanding::Adopted(_) => "this cluster was restored, and waits to see if the last owner still runs".into(),
+        TierStanding::Adopted(_) => "this cluster was restored and is checking if the previous owner is running".into(),
         _ if image.tier.owner.generation == 0 => format!(
-            "it has generation {generation}; to get its data back, run `ottla restore-cluster` on empty directories; \
+            "it has generation {generation}; to recover its data, run `ottla restore-cluster` on empty directories; \
              to continue without that data, set ottla.tier.take.over={generation}"
         ),
-        _ => format!("it has generation {generation}; if it is gone for good, set ottla.tier.take.over={generation}"),
+        _ => {
+            format!("it has generation {generation}; if it is permanently lost, set ottla.tier.take.over={generation}")
+        }
     }
 }
 
@@ -103,10 +105,10 @@ fn failing(failures: &[(TierWork, TierFailure)], settings: &BrokerSettings, now_
         TierWork::Fetch | TierWork::Start => "reads",
         TierWork::Delete => "deletions",
         TierWork::Keep => "restore points or deletions",
-        TierWork::Rewrite => "rewrites of objects",
-        TierWork::Audit => "the check of the bucket",
+        TierWork::Rewrite => "object rewrites",
+        TierWork::Audit => "bucket checks",
     };
-    Some(format!("{work}, for {}: {}", time_span(now_ms - failure.since_ms), failure.why))
+    Some(format!("{work} have been failing for {}: {}", time_span(now_ms - failure.since_ms), failure.why))
 }
 
 fn needs_tier(image: &ClusterImage) -> bool {
@@ -119,7 +121,7 @@ fn open_order(image: &ClusterImage, now_ms: WallMillis) -> Option<String> {
     let (brokers, awaits_tier) = awaited_by(state, image);
     let awaited = brokers.iter().map(|broker| format!("broker {broker}")).chain(awaits_tier.then(|| "the tier".into()));
     let (id, age) = (state.order.id, time_span(now_ms - state.order.given_ms));
-    Some(format!("order {id} was given {age} ago, and waits for {}", awaited.collect::<Vec<_>>().join(", ")))
+    Some(format!("job {id} started {age} ago and is waiting for {}", awaited.collect::<Vec<_>>().join(", ")))
 }
 
 #[cfg(test)]
@@ -139,7 +141,7 @@ mod tests {
         let image = ClusterImage::default().replay(&[MetadataRecord::RegisterBroker(Broker::plain(3)), given]);
         assert_eq!(open_order(&image, ORDER_OPEN_MS_MAX), None);
         let line = open_order(&image, 2 * ORDER_OPEN_MS_MAX);
-        assert_eq!(line.as_deref(), Some("order 1 was given 2 d ago, and waits for broker 3"));
+        assert_eq!(line.as_deref(), Some("job 1 started 2 d ago and is waiting for broker 3"));
         let image = image.replay(&[MetadataRecord::Order(OrderChange::Completed { id: 1, at_ms: 1 })]);
         assert_eq!(open_order(&image, 2 * ORDER_OPEN_MS_MAX), None);
     }
@@ -149,8 +151,8 @@ mod tests {
         let failure = |work, since_ms| (work, TierFailure { since_ms, last_ms: 2000, why: "503".into() });
         let failures = [failure(TierWork::Copy, 2000), failure(TierWork::Fetch, 1000)];
         let at = |now_ms| failing(&failures, &BrokerSettings::read(&|_| None), now_ms);
-        assert_eq!(at(3000).as_deref(), Some("reads, for 2 s: 503"));
-        assert_eq!(at(92_000).as_deref(), Some("uploads, for 1 min 30 s: 503"));
+        assert_eq!(at(3000).as_deref(), Some("reads have been failing for 2 s: 503"));
+        assert_eq!(at(92_000).as_deref(), Some("uploads have been failing for 1 min 30 s: 503"));
         assert_eq!(at(123_000), None);
     }
 }

@@ -42,7 +42,7 @@ impl FormattedUsers {
             _ => false,
         });
         if !missing.is_empty() {
-            let details = format!("--add-scram for {} is not in force", missing.join(", "));
+            let details = format!("--add-scram for {} did not take effect", missing.join(", "));
             found.push(HealthFinding { condition: &Condition::SCRAM_UNUSED, details });
         }
         found
@@ -60,7 +60,10 @@ impl FormattedUsers {
         };
         (is_needed && !has_users()).then(|| HealthFinding {
             condition: &Condition::NO_SCRAM_USER,
-            details: format!("listener {listener} offers {}, and the cluster has no such user", scram.join(" and ")),
+            details: format!(
+                "listener {listener} enables {}, but no user has matching credentials",
+                scram.join(" and ")
+            ),
         })
     }
 }

@@ -28,7 +28,7 @@ impl ConditionLog {
                     tracing::info!(
                         condition = condition.name,
                         seconds = (now - since).as_secs(),
-                        "a condition has ended"
+                        "health condition cleared"
                     );
                 }
                 continue;
@@ -69,14 +69,14 @@ impl CopyLog {
         let fetched_mb = (bytes_in - self.bytes_before) / 1_000_000;
         if replicas == 0 {
             if let Some(began) = self.began.take() {
-                tracing::info!(fetched_mb, seconds = (now - began).as_secs(), "this node has copied its data");
+                tracing::info!(fetched_mb, seconds = (now - began).as_secs(), "finished copying data from the leaders");
             }
             self.bytes_before = bytes_in;
         } else if records_left > 0 && self.logged.is_none_or(|logged| now >= logged + PROGRESS_INTERVAL) {
             self.began.get_or_insert(now);
             self.logged = Some(now);
             let replicas = counted(replicas, "replica");
-            tracing::info!(records_left, fetched_mb, "this node copies its data from the leaders: {replicas}");
+            tracing::info!(records_left, fetched_mb, "copying data from the leaders: {replicas}");
         }
     }
 }
