@@ -32,7 +32,7 @@ pub fn read(object: &KubernetesObject, environment: &[(String, String)]) -> Resu
         format!("https://{host}:{}", variable("SERVICE_PORT").unwrap_or_else(|| "443".into()))
     });
     let server =
-        variable("MASTER").or(of_pod).ok_or("this is no pod of Kubernetes: KUBERNETES_SERVICE_HOST is not set")?;
+        variable("MASTER").or(of_pod).ok_or("not running in a Kubernetes pod: KUBERNETES_SERVICE_HOST is not set")?;
     let namespace =
         object.namespace.clone().or_else(|| variable("NAMESPACE")).map_or_else(|| text(of_account("namespace")), Ok)?;
     let token_file = || text(variable("AUTH_SERVICEACCOUNT_TOKEN").unwrap_or_else(|| of_account("token")));
@@ -48,7 +48,7 @@ pub fn read(object: &KubernetesObject, environment: &[(String, String)]) -> Resu
     let body = runtime
         .block_on(async { web::send(&Env::real(), &access, &request).await })
         .map_err(|why| format!("{url}: {why}"))?;
-    entries(&body, object.is_secret).ok_or_else(|| format!("{url}: its answer is malformed"))
+    entries(&body, object.is_secret).ok_or_else(|| format!("{url}: malformed response"))
 }
 
 fn entries(body: &[u8], is_secret: bool) -> Option<BTreeMap<String, String>> {

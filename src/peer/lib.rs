@@ -186,7 +186,7 @@ impl Peer {
         let body = encode(version, request).map_err(PeerFailed::NotSent)?;
         let answer = self.call_raw(Q::KEY, version, body, deadline).await?;
         decode::<Q>(version, answer).map_err(|why| {
-            PeerFailed::Unanswered(format!("{}: the answer to API {} cannot be read: {why}", self.address, Q::KEY))
+            PeerFailed::Unanswered(format!("{}: cannot decode the response for API {}: {why}", self.address, Q::KEY))
         })
     }
 
@@ -206,7 +206,7 @@ impl Peer {
         body: Bytes,
         deadline: Duration,
     ) -> Result<Bytes, PeerFailed> {
-        let ended = || PeerFailed::NotSent(format!("{}: this node is ending", self.address));
+        let ended = || PeerFailed::NotSent(format!("{}: this node is shutting down", self.address));
         let (answer, answered) = oneshot::channel();
         let deadline = self.env.now() + deadline;
         let call = QueuedRequest { api_key, version, body, deadline, answer, is_posted: false };
@@ -243,7 +243,7 @@ pub fn encode<Q: Request>(version: i16, request: &Q) -> Result<Bytes, String> {
 
 /// The answer to a `Q` of `version` from its body, which is walked first. The error is a sentence for the log.
 pub fn decode<Q: Request>(version: i16, body: Bytes) -> Result<Q::Response, String> {
-    let shape = schema::response(Q::KEY, version).ok_or("an unknown version")?;
+    let shape = schema::response(Q::KEY, version).ok_or("unknown API version")?;
     guard::walk_answer(shape, &body).map_err(|malformed| malformed.to_string())?;
     let known = bridge::via(Q::KEY, version);
     let mut body = match schema::response(Q::KEY, known) {
@@ -338,14 +338,14 @@ impl PeerConnection {
             let deadline = in_flight.iter().map(|call| call.deadline).min();
             let is_retired = retires.is_some_and(|retires| env.now() >= retires);
             if is_retired && in_flight.is_empty() {
-                return Some("its login is about to expire".into());
+                return Some("the SASL session is about to expire".into());
             }
             let has_room = !is_retired && in_flight.len() < IN_FLIGHT_MAX && outgoing.len() < OUTGOING_BYTES;
             let mut room = incoming.room(growth);
             tokio::select! {
                 biased;
                 read = reader.read_buf(&mut room) => match read {
-                    Ok(0) => return Some("connection closed by the other side".into()),
+                    Ok(0) => return Some("connection closed by peer".into()),
                     Ok(count) => {
                         incoming.arrived(count, growth);
                         if let Err(why) = receive(&mut incoming, in_flight) {
@@ -402,12 +402,12 @@ async fn write(writer: &mut WriteHalf<Box<dyn Duplex>>, outgoing: &mut BytesMut)
 /// Completes the requests whose responses have arrived.
 fn receive(incoming: &mut FrameBuffer, in_flight: &mut VecDeque<InFlight>) -> Result<(), String> {
     while let Some(frame) = incoming.take(RESPONSE_BYTES_MAX).map_err(|refused| refused.to_string())? {
-        let call = in_flight.front().ok_or("a response without a request")?;
+        let call = in_flight.front().ok_or("received a response with no request in flight")?;
         let parsed = header::parse_response(&frame, call.api_key, call.version);
         let (correlation_id, body) = parsed.map_err(|malformed| format!("malformed response header: {malformed}"))?;
         if correlation_id != call.correlation_id {
             return Err(format!(
-                "correlation id of the response ({correlation_id}) does not match the request ({})",
+                "correlation ID of the response ({correlation_id}) does not match the request ({})",
                 call.correlation_id
             ));
         }

@@ -38,7 +38,7 @@ pub async fn log_in(env: &Env, stream: &mut dyn Duplex, credentials: &Credential
             if !refusal.is_empty() {
                 tokens::refused(env, source);
                 connection.token(bearer::ACKNOWLEDGED.to_vec()).await?;
-                return Err(refused("the token is refused"));
+                return Err(refused("the token was rejected"));
             }
         }
         Credentials::Password(Login { mechanism: SaslMechanism::Scram(mechanism), user, password }) => {
@@ -69,13 +69,13 @@ pub async fn log_in_signed(
     let response = connection.token(message).await?;
     if mechanism == SaslMechanism::OAuthBearer.name() && !response.is_empty() {
         connection.token(bearer::ACKNOWLEDGED.to_vec()).await?;
-        return Err(refused("the token is refused"));
+        return Err(refused("the token was rejected"));
     }
     Ok(connection.session())
 }
 
 fn refused(why: impl Display) -> io::Error {
-    io::Error::new(io::ErrorKind::PermissionDenied, format!("login failed: {why}"))
+    io::Error::new(io::ErrorKind::PermissionDenied, format!("SASL login failed: {why}"))
 }
 
 /// A connection that has not logged in yet: one request at a time.
@@ -96,7 +96,7 @@ impl LoginConnection<'_> {
         let answer = self.call(HANDSHAKE_VERSION, &request).await?;
         if answer.error_code != 0 {
             let offered: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
-            return Err(refused(format!("{mechanism} is not offered, but {}", offered.join(", "))));
+            return Err(refused(format!("the server has not enabled {mechanism}; enabled: {}", offered.join(", "))));
         }
         Ok(())
     }
@@ -113,7 +113,7 @@ impl LoginConnection<'_> {
     }
 
     async fn call<Q: Request>(&mut self, version: i16, request: &Q) -> io::Result<Q::Response> {
-        let malformed = |why: String| io::Error::new(io::ErrorKind::InvalidData, format!("login failed: {why}"));
+        let malformed = |why: String| io::Error::new(io::ErrorKind::InvalidData, format!("SASL login failed: {why}"));
         self.correlation_id += 1;
         let head = RequestHead {
             api_key: Q::KEY,
@@ -139,7 +139,7 @@ impl LoginConnection<'_> {
             let growth = incoming.growth();
             let read = self.stream.read_buf(&mut incoming.room(growth)).await?;
             if read == 0 {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "login failed: the connection was closed"));
+                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "SASL login failed: connection closed"));
             }
             incoming.arrived(read, growth);
         }

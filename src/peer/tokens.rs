@@ -62,13 +62,13 @@ async fn renew(env: Env, source: Arc<TokenSource>) -> Result<(), String> {
         // The answer to the other task is the answer to this one.
         drop(source.turn.acquire().await);
         let is_usable = source.held.load().as_ref().is_some_and(|held| env.wall_ms() < held.expires_ms);
-        return is_usable.then_some(()).ok_or_else(|| format!("{TOKEN_URL}={}: it has given no token", endpoint.url));
+        return is_usable.then_some(()).ok_or_else(|| format!("{TOKEN_URL}={}: cannot obtain a token", endpoint.url));
     };
     let token = match fetch(&env, endpoint).await {
         Ok(token) => token,
         Err(why) => {
             let why = format!("{TOKEN_URL}={}: {why}", endpoint.url);
-            tracing::warn!("no new token: {why}");
+            tracing::warn!("cannot refresh the OAuth token: {why}");
             env.sleep(std::time::Duration::from_millis(KEPT_MS_MIN as u64)).await;
             return Err(why);
         }
@@ -92,9 +92,9 @@ async fn fetch(env: &Env, endpoint: &TokenEndpoint) -> Result<String, String> {
     };
     let body =
         web::send(env, &endpoint.access, &WebRequest { url: &endpoint.url, authorization, form: Some(&form) }).await?;
-    let json: Value = serde_json::from_slice(&body).map_err(|_| "its answer is no JSON")?;
+    let json: Value = serde_json::from_slice(&body).map_err(|_| "the response is not valid JSON")?;
     let token = ["access_token", "id_token"].iter().find_map(|field| json[field].as_str().map(str::trim));
-    token.filter(|token| !token.is_empty()).map(str::to_owned).ok_or_else(|| "its answer has no access_token".into())
+    token.filter(|token| !token.is_empty()).map(str::to_owned).ok_or_else(|| "the response has no access_token".into())
 }
 
 async fn read(env: &Env, path: &str) -> Result<String, String> {

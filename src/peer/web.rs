@@ -107,14 +107,11 @@ impl Exchange<'_> {
                 let next = WebTarget::of(&target.joined(location))?;
                 let has_credentials = self.request.authorization.is_some() || self.request.form.is_some();
                 if (target.is_encrypted && !next.is_encrypted) || (has_credentials && next.host != target.host) {
-                    return Err(lasting(format!(
-                        "the redirect to {} is not followed, because it is less safe",
-                        next.uri
-                    )));
+                    return Err(lasting(format!("insecure redirect to {} was not followed", next.uri)));
                 }
                 target = next;
             }
-            Err(lasting("it redirects too often"))
+            Err(lasting("too many redirects"))
         })
     }
 
@@ -130,12 +127,12 @@ impl Exchange<'_> {
         {
             return Ok(direct);
         }
-        answer.map_err(|failure| WebFailure { why: format!("through the proxy: {}", failure.why), ..failure })
+        answer.map_err(|failure| WebFailure { why: format!("proxy error: {}", failure.why), ..failure })
     }
 
     async fn in_time(&self, target: &WebTarget, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
         let answer = self.env.timeout(self.access.timeout, self.once(target, proxy)).await;
-        answer.unwrap_or_else(|| Err(passing("no answer in time")))
+        answer.unwrap_or_else(|| Err(passing("request timed out")))
     }
 
     async fn once(&self, target: &WebTarget, proxy: Option<&Proxy>) -> Result<Response<Bytes>, WebFailure> {
@@ -176,7 +173,7 @@ impl Exchange<'_> {
             match tunnel.await {
                 Ok(stream) => return self.secured(&target, stream).await,
                 Err(_) if proxy.is_optional => {}
-                Err(failure) => return Err(passing(format!("through the proxy: {}", failure.why))),
+                Err(failure) => return Err(passing(format!("proxy error: {}", failure.why))),
             }
         }
         self.secured(&target, self.env.net().connect(&target.host, target.port).await.map_err(passing)?).await
@@ -198,7 +195,8 @@ impl Exchange<'_> {
     async fn to_proxy(&self, proxy: &Proxy) -> Result<(Box<dyn Duplex>, Builder), WebFailure> {
         let (user, address) =
             proxy.address.rsplit_once('@').map_or((None, &*proxy.address), |(user, rest)| (Some(user), rest));
-        let address: Authority = address.parse().map_err(|_| lasting("its address is not [http://]host:port"))?;
+        let address: Authority =
+            address.parse().map_err(|_| lasting("invalid address: expected [http://]host:port"))?;
         let stream = self.env.net().connect(address.host().trim_matches(['[', ']']), address.port_u16().unwrap_or(80));
         let mut request = Request::builder();
         if let Some(user) = user {
@@ -221,7 +219,7 @@ impl Exchange<'_> {
             return Err(refusal(answer.status(), ""));
         }
         let tunnel = hyper::upgrade::on(answer).await.map_err(passing)?;
-        let parts = tunnel.downcast::<TokioIo<Box<dyn Duplex>>>().map_err(|_| lasting("it opens no tunnel"))?;
+        let parts = tunnel.downcast::<TokioIo<Box<dyn Duplex>>>().map_err(|_| lasting("cannot open a tunnel"))?;
         Ok(parts.io.into_inner())
     }
 
@@ -257,7 +255,7 @@ fn judged(answer: Response<Bytes>) -> Result<Bytes, WebFailure> {
 fn refusal(status: StatusCode, reason: &str) -> WebFailure {
     let may_pass =
         status.is_server_error() || [StatusCode::REQUEST_TIMEOUT, StatusCode::TOO_MANY_REQUESTS].contains(&status);
-    WebFailure { why: format!("the answer is {status}{reason}"), may_pass }
+    WebFailure { why: format!("HTTP {status}{reason}"), may_pass }
 }
 
 fn percent_decoded(text: &str) -> Vec<u8> {
@@ -288,9 +286,9 @@ impl WebTarget {
         let is_encrypted = match uri.scheme_str().map(str::to_lowercase).as_deref() {
             Some("https") => true,
             Some("http") => false,
-            _ => return Err(lasting("the address begins with neither https:// nor http://")),
+            _ => return Err(lasting("the URL must start with https:// or http://")),
         };
-        let written = uri.host().ok_or_else(|| lasting("the address has no host"))?;
+        let written = uri.host().ok_or_else(|| lasting("the URL has no host"))?;
         let authority = uri.port_u16().map_or_else(|| written.to_owned(), |port| format!("{written}:{port}"));
         let (host, port) = (
             written.trim_matches(['[', ']']).to_owned(),

@@ -107,7 +107,7 @@ pub(crate) fn number<'de, D: Deserializer<'de>, T: From<i32> + Default>(from: D)
         serde_json::Value::String(text) => text.trim().parse().ok(),
         other => other.as_i64().and_then(|number| i32::try_from(number).ok()),
     };
-    number.map(T::from).ok_or_else(|| serde::de::Error::custom("an id or a version must be a whole number of 32 bits"))
+    number.map(T::from).ok_or_else(|| serde::de::Error::custom("an ID or version must be a 32-bit integer"))
 }
 
 impl PackedTags {
@@ -201,13 +201,15 @@ impl RuleSet {
             let is_migration = matches!(rule.mode, RuleMode::Upgrade | RuleMode::Downgrade | RuleMode::UpDown);
             let why = match index < self.migration_rules.len() {
                 _ if !rule.has_legal_name() => {
-                    "A rule's name is 1 to 64 letters, digits, _ and -, and begins with a letter or _"
+                    "Rule names must be 1 to 64 letters, digits, _ or -, and start with a letter or _"
                 }
                 _ if !names.insert(&rule.name) => "Found rule with duplicate name",
                 _ if rule.r#type.is_none() => "Missing rule type",
                 true if !is_migration => "Migration rules can only be UPGRADE, DOWNGRADE, UPDOWN",
                 false if is_migration => "Domain and encoding rules can only be WRITE, READ, WRITEREAD",
-                _ if !rule.has_legal_actions() => "Only WRITEREAD and UPDOWN have two actions, and no mode has more",
+                _ if !rule.has_legal_actions() => {
+                    "WRITEREAD and UPDOWN allow at most two actions, other modes only one"
+                }
                 _ => continue,
             };
             return Err(WebError::new(42210, format!("Invalid ruleSet: rule '{:.64}': {why}", rule.name)));

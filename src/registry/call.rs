@@ -72,9 +72,9 @@ impl RegistryCall {
         if matches!(body, b"" | b"null") {
             return Err(WebError::new(422, "The request has no body"));
         }
-        let refused = |why: String| WebError::new(400, format!("The request's body is not understood: {why:.1000}"));
+        let refused = |why: String| WebError::new(400, format!("Invalid request body: {why:.1000}"));
         if !body.starts_with(b"{") {
-            return Err(refused("it must be a JSON object".into()));
+            return Err(refused("expected a JSON object".into()));
         }
         serde_json::from_slice(body).map_err(|why| refused(why.to_string()))
     }

@@ -76,8 +76,7 @@ pub(crate) fn put_config(call: &RegistryCall, state: &RegistryState) -> Decided 
         let name = if name == LEVEL_NAMES.0 { LEVEL_NAMES.1.to_owned() } else { name };
         let value = checked_field(&name, value)?;
         let alone = serde_json::from_value::<ScopeConfig>(json!({ &name: value }));
-        let alone =
-            alone.map_err(|why| WebError::new(400, format!("The field {name} is not understood: {why:.1000}")))?;
+        let alone = alone.map_err(|why| WebError::new(400, format!("Invalid value for field {name}: {why:.1000}")))?;
         alone.default_rule_set.iter().chain(&alone.override_rule_set).try_for_each(RuleSet::check)?;
         fields.insert(name, value);
     }
@@ -185,7 +184,7 @@ fn checked_field(name: &str, value: Value) -> Result<Value, WebError> {
     let why = match name {
         _ if value.is_null() => return Ok(value),
         "aliasForDeks" => {
-            return Err(WebError::new(422, "aliasForDeks is not supported: this registry stores no keys"));
+            return Err(WebError::new(422, "aliasForDeks is not supported: there is no DEK registry"));
         }
         "compatibilityLevel" if CompatibilityLevel::named(&text).is_none() => {
             "Invalid compatibility level. Valid values are none, backward, forward, full, backward_transitive, \

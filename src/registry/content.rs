@@ -79,7 +79,7 @@ impl SchemaContent {
 
     pub(crate) fn known_type(&self) -> Result<SchemaType, WebError> {
         let name = self.type_name();
-        let unknown = || errors::invalid_schema(format!("schemaType is AVRO, JSON or PROTOBUF, not '{name}'"));
+        let unknown = || errors::invalid_schema(format!("schemaType must be AVRO, JSON or PROTOBUF, not '{name}'"));
         SchemaType::named(name).ok_or_else(unknown)
     }
 

@@ -78,13 +78,13 @@ pub(crate) fn too_large(why: impl Display) -> WebError {
 }
 
 pub(crate) fn timed_out(why: impl Display) -> WebError {
-    WebError::new(50002, format!("The operation timed out (ottla.registry.timeout.ms) and may take effect yet: {why}"))
+    WebError::new(50002, format!("The operation timed out (ottla.registry.timeout.ms) but may still complete: {why}"))
 }
 
 pub(crate) fn no_leader(topic: &str, why: impl Display) -> WebError {
     WebError::new(
         50004,
-        format!("This node cannot catch up with {topic}-0, which needs its leader and min.insync.replicas: {why}"),
+        format!("This node cannot catch up on {topic}-0 (requires a leader and min.insync.replicas): {why}"),
     )
 }
 

@@ -182,7 +182,7 @@ impl TopicFollower {
                 return reached;
             }
             *self.last_failure.lock() =
-                format!("it is still loading, at offset {} of {}", self.replayed.borrow().state.end, end.1);
+                format!("still loading, at offset {} of {}", self.replayed.borrow().state.end, end.1);
         }
     }
 
@@ -245,7 +245,7 @@ impl TopicFollower {
             if now.state.end > 0 {
                 tracing::warn!(
                     topic = self.topic,
-                    "the topic of the schema registry was deleted or truncated: loading it again"
+                    "the schema registry's topic was deleted or truncated: reloading it"
                 );
             }
             *now =
@@ -300,7 +300,7 @@ impl TopicFollower {
 
     fn skip(&self, offset: Offset, why: &str) {
         if self.skipped.fetch_add(1, Ordering::Relaxed) < WARNINGS_MAX {
-            tracing::warn!(topic = self.topic, offset, "the schema registry skips a record: {}", why.escape_debug());
+            tracing::warn!(topic = self.topic, offset, "the schema registry skipped a record: {}", why.escape_debug());
         }
     }
 }

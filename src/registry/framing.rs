@@ -33,7 +33,7 @@ impl<'a> Framed<'a> {
             [1, rest @ ..] => rest.split_first_chunk().map(|(guid, rest)| (SchemaRef::Guid(*guid), rest)),
             _ => None,
         };
-        let unknown = || SchemaError("Unknown magic byte: it does not begin with the id of a schema".into());
+        let unknown = || SchemaError("Unknown magic byte: the data does not start with a schema ID".into());
         named.map(|(schema, rest)| Framed { schema, rest, bare: header.map(|_| data) }).ok_or_else(unknown)
     }
 
@@ -46,7 +46,7 @@ impl<'a> Framed<'a> {
         };
         let has_indexes = schema_type == SchemaType::Protobuf && !(self.bare.is_some() && self.rest.is_empty());
         let indexes = if has_indexes { read() } else { Some(Vec::new()) };
-        let indexes = indexes.ok_or_else(|| SchemaError("its message indexes are malformed".into()))?;
+        let indexes = indexes.ok_or_else(|| SchemaError("malformed Protobuf message indexes".into()))?;
         Ok((indexes, self.bare.unwrap_or(rest)))
     }
 }

@@ -28,7 +28,7 @@ pub(crate) fn propagated(latest: &SchemaContent, new: &SchemaContent) -> Result<
         return Ok(None);
     } else if is_protobuf || new.known_type()? != schema_type {
         let why = "propagateSchemaTags is supported only between two Avro schemas or two JSON schemas";
-        return Err(errors::invalid_schema(format!("{why}: write the tags into the new schema, and omit the field")));
+        return Err(errors::invalid_schema(format!("{why}: add the tags to the new schema and omit this field")));
     }
     let parse = |content: &SchemaContent| Json::parse_commented(&content.schema).map_err(errors::invalid_schema);
     let visit = if schema_type == SchemaType::Avro { visit_avro } else { visit_json_schema };

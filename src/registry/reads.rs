@@ -146,7 +146,10 @@ pub(crate) fn schema_list(call: &RegistryCall, state: &RegistryState) -> Result<
     let listed = listed.filter(|one| has_rule(one) && call.rights.allow(Operation::Read, &one.subject));
     let page = call.page(listed, SCHEMAS_A_PAGE)?;
     if page.iter().map(|one| one.content.bytes()).sum::<usize>() > PAGE_BYTES_MAX {
-        return Err(WebError::new(422, "These schemas have more than 64 MiB: ask for fewer, by limit and offset"));
+        return Err(WebError::new(
+            422,
+            "The response would exceed 64 MiB: request fewer schemas with limit and offset",
+        ));
     }
     let aliases_of =
         |one: &Stored| aliases.get(&*one.subject).into_iter().flatten().map(|it| (*it).to_owned()).collect();
@@ -226,7 +229,7 @@ pub(crate) fn readable<'a>(
     let found = [first].into_iter().chain(holders).find(|one| rights.allow(Operation::Read, &one.subject));
     found.ok_or_else(|| {
         rights.audit_hidden(Operation::Read, &first.subject);
-        WebError::new(40301, format!("Schema {id} is denied: it needs Read on the topic of one of its subjects"))
+        WebError::new(40301, format!("Access to schema {id} denied: requires Read on the topic of one of its subjects"))
     })
 }
 

@@ -149,25 +149,29 @@ impl RegistryKey {
 impl RawRecord {
     /// What this record says; `None` for a kind that holds no state here. `at_ms` is its timestamp.
     pub(crate) fn read(&self, at_ms: WallMillis) -> Result<Option<RegistryRecord>, String> {
-        let fields: KeyFields = serde_json::from_slice(&self.key).map_err(|why| format!("its key: {why}"))?;
+        let fields: KeyFields = serde_json::from_slice(&self.key).map_err(|why| format!("invalid key: {why}"))?;
         let subject = subject::normalized(&fields.subject.unwrap_or_default());
         let key = match fields.keytype.as_str() {
-            "SCHEMA" => RegistryKey::Schema(subject, fields.version.ok_or("its key has no version")?),
+            "SCHEMA" => RegistryKey::Schema(subject, fields.version.ok_or("the key has no version")?),
             "DELETE_SUBJECT" => RegistryKey::DeleteSubject(subject),
             "CONFIG" => RegistryKey::Config(subject),
             "MODE" => RegistryKey::Mode(subject),
             "CLEAR_SUBJECT" => RegistryKey::ClearSubject(subject),
             "CONTEXT" => {
-                let name = fields.context.ok_or("its key has no context")?;
+                let name = fields.context.ok_or("the key has no context")?;
                 RegistryKey::Context(subject::context_named(&name).map_err(|why| why.message)?)
             }
             "NOOP" | "ASSOC" => return Ok(None),
-            other => return Err(format!("its keytype {other:.64?} is unknown")),
+            other => return Err(format!("unknown keytype {other:.64?}")),
         };
         // Karapace's tombstones are empty.
         let value = self.value.as_deref().filter(|value| !matches!(*value, b"" | b"null"));
         let value = value.map(|value| read_value(&key, value, at_ms)).transpose();
-        Ok(Some(RegistryRecord { key, sequence: fields.seq, value: value.map_err(|why| format!("its value: {why}"))? }))
+        Ok(Some(RegistryRecord {
+            key,
+            sequence: fields.seq,
+            value: value.map_err(|why| format!("invalid value: {why}"))?,
+        }))
     }
 }
 

@@ -44,7 +44,7 @@ impl NameSource<'_> {
             return Ok(name.clone());
         }
         let name = self.worker.as_mut().and_then(|worker| worker.stored(self.state, one).ok()?.record_name(indexes));
-        let name = name.ok_or_else(|| format!("schema {} gives no record's name for it", one.id))?;
+        let name = name.ok_or_else(|| format!("cannot get a record name from schema {}", one.id))?;
         let mut known = self.names.known.lock();
         if known.len() >= NAMES_MAX {
             known.pop_first();

@@ -151,14 +151,16 @@ impl<'a> SubjectView<'a> {
         let highest = self.state.versions(self.name).next_back().map_or(0, |one| one.version.max(0));
         highest
             .checked_add(1)
-            .ok_or_else(|| errors::not_permitted(format!("Subject {} has no version left", self.name)))
+            .ok_or_else(|| errors::not_permitted(format!("Subject {} has run out of version numbers", self.name)))
     }
 
     /// The id of a new version. An imported id must not stand for another schema.
     fn id_for(&self, content: &SchemaContent, imported: Option<i32>) -> Result<i32, WebError> {
         let (state, context) = (self.state, context_of(self.name));
         let Some(id) = imported.or_else(|| state.id_of(context, content)) else {
-            return state.next_id(context).ok_or_else(|| errors::not_permitted("The context has no id left"));
+            return state
+                .next_id(context)
+                .ok_or_else(|| errors::not_permitted("The context has run out of schema IDs"));
         };
         match state.with_id(context, id).next().is_none_or(|holder| holder.content.is_same(content)) {
             true => Ok(id),
@@ -171,7 +173,7 @@ impl SentSchema {
     pub(crate) fn of(call: &RegistryCall) -> Result<SentSchema, WebError> {
         let request: SchemaRequest = call.json()?;
         if request.schema_tags_to_add.iter().chain(&request.schema_tags_to_remove).any(|edits| !edits.is_empty()) {
-            let why = "schemaTagsToAdd and schemaTagsToRemove are not supported: write the tags into the schema";
+            let why = "schemaTagsToAdd and schemaTagsToRemove are not supported: edit the tags in the schema";
             return Err(errors::invalid_schema(why));
         }
         Ok(SentSchema::new(request, call.rights.clone(), call.query.flag("normalize")))
@@ -214,7 +216,7 @@ impl SentSchema {
         }
         let id = subject.id_for(&content, self.request.id)?;
         if state.version(subject.name, version, true).is_some_and(|holder| holder.id != id) {
-            return Err(errors::not_permitted(format!("Version {version} of {} is another schema", subject.name)));
+            return Err(errors::not_permitted(format!("Version {version} of {} has a different schema", subject.name)));
         }
         let (guid, content, unknown) = (content.guid(), Arc::new(content), serde_json::Map::new());
         let new = SchemaVersion {
@@ -291,7 +293,7 @@ impl SentSchema {
         content: &SchemaContent,
     ) -> Result<(), WebError> {
         if let Some((_, one)) = printed.from.0.referenced.iter().find(|(_, one)| one.is_deleted) {
-            let why = format!("it refers to version {} of subject \"{}\", which is deleted", one.version, one.subject);
+            let why = format!("referenced version {} of subject \"{}\" is deleted", one.version, one.subject);
             return Err(errors::invalid_schema(why));
         }
         let earlier = subject.state.versions(subject.name).rev().filter(|one| !one.is_deleted);
@@ -347,7 +349,7 @@ impl SentSchema {
         }
         for reference in &mut content.references {
             if reference.name.is_empty() || reference.subject.is_empty() || reference.version == 0 {
-                return Err(errors::invalid_schema("a reference needs a name, a subject and a version"));
+                return Err(errors::invalid_schema("a reference requires a name, a subject and a version"));
             }
             let to = subject::beside(subject.name, &reference.subject);
             self.rights.demand(Operation::Read, &to)?;

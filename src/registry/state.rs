@@ -157,7 +157,7 @@ impl RegistryState {
         let context = self.note_id(context_of(&new.subject), new.id);
         if let Some(holder) = self.with_id(&context, new.id).next() {
             if holder.content.schema != new.content.schema {
-                return Err(format!("id {} is that of another schema, in subject {:?}", new.id, holder.subject));
+                return Err(format!("ID {} belongs to a different schema in subject {:?}", new.id, holder.subject));
             }
             if holder.content.is_same(&new.content) {
                 new.content = Arc::clone(&holder.content);
@@ -249,12 +249,13 @@ impl RegistryState {
         let limits = [
             (versions, self.version_count(), *versions_max, "versions", "ottla.registry.versions.max"),
             (bytes, self.bytes, *bytes_max, "bytes", "ottla.registry.bytes.max"),
-            (bytes + overhead, memory, *memory_bytes_max, "bytes of memory", "an eighth of ottla.memory.bytes"),
+            (bytes + overhead, memory, *memory_bytes_max, "bytes of memory", "one eighth of ottla.memory.bytes"),
         ];
         for ((more, used, limit, unit, setting), allowance) in limits.into_iter().zip(allowances) {
             if more > 0 && !allowance.admit(owner, more, (used, limit)) {
-                let why = format!("The registry holds {used} {unit}, and is full ({setting})");
-                let kept = if used + more <= limit { ". The rest is reserved for other principals" } else { "" };
+                let why = format!("The registry is full: it holds {used} {unit} (limit: {setting})");
+                let kept =
+                    if used + more <= limit { ". The remaining capacity is reserved for other principals" } else { "" };
                 return Err(errors::not_permitted(why + kept));
             }
         }

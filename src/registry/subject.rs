@@ -39,7 +39,7 @@ pub(crate) fn beside(parent: &str, subject: &str) -> String {
 pub(crate) fn context_named(name: &str) -> Result<String, WebError> {
     let bare = name.trim_matches(':');
     match bare.contains(':') {
-        true => Err(errors::invalid_subject(name, "a context has no colon in its name")),
+        true => Err(errors::invalid_subject(name, "a context name cannot contain a colon")),
         false => Ok(normalized(&format!(":.{}:", bare.strip_prefix('.').unwrap_or(bare)))),
     }
 }
@@ -55,11 +55,11 @@ pub(crate) fn check(subject: &str, is_scope: bool) -> Result<(), WebError> {
     let why = if subject.len() > BYTES_MAX {
         "it is longer than 1024 bytes"
     } else if subject.chars().any(char::is_control) {
-        "it has a control character"
+        "it contains a control character"
     } else if matches!(name, "__GLOBAL" | RESERVED_NAME) || !is_scope && context == GLOBAL_CONTEXT {
         "the name is reserved"
     } else if normalized(subject) != subject {
-        "it names two contexts"
+        "it specifies two contexts"
     } else if !is_scope && name.is_empty() {
         "it is empty"
     } else {
@@ -101,7 +101,7 @@ impl SubjectRights {
         let (resource_type, name) = denying_resource(caller, operation, subject);
         caller.may(operation, resource_type, name);
         let on = if resource_type == ResourceType::Cluster { "the cluster".into() } else { format!("topic '{name}'") };
-        Err(WebError::new(40301, format!("{} is denied this: it needs {operation:?} on {on}", caller.name())))
+        Err(WebError::new(40301, format!("{} is not authorized: requires {operation:?} on {on}", caller.name())))
     }
 
     /// Audits the denial of a subject that the caller has not named, and must not learn.

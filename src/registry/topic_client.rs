@@ -52,7 +52,7 @@ impl TopicClient {
         let outcome = tokio::select! {
             biased;
             outcome = send(client) => outcome,
-            true = replaced => Err(unavailable("the topic has got another leader")),
+            true = replaced => Err(unavailable("the topic's leader changed")),
         };
         outcome.inspect_err(|why| drop(self.current.lock().take_if(|_| why.code() == ErrorCode::NetworkException)))
     }

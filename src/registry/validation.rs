@@ -93,7 +93,7 @@ impl BatchCheck {
         visit_records(&self.batch, &RecordChoice::since(i64::MIN), |record| {
             let checked = |part: usize| self.check(names, &mut verdicts, (&record, part)).map_err(|why| (part, why));
             if let Err((part, why)) = (0..2).try_for_each(checked) {
-                faults.push((index, Some(format!("The {} of record {index} is refused: {why}", PARTS[part]))));
+                faults.push((index, Some(format!("The {} of record {index} is invalid: {why}", PARTS[part]))));
             }
             index += 1;
             if faults.len() < FAULTS_MAX { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }

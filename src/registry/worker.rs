@@ -71,7 +71,7 @@ impl LinkedSchema {
             let found = state.version(&to, version, true).ok_or_else(|| errors::no_such_reference(&to, version))?;
             bytes += found.content.schema.len();
             if names.len() > REFERENCED_MAX || bytes > REFERENCED_BYTES_MAX {
-                let why = format!("its references lead to more than {REFERENCED_MAX} schemas or 16 MiB");
+                let why = format!("the schema's references exceed {REFERENCED_MAX} schemas or 16 MiB in total");
                 return Err(errors::invalid_schema(why));
             }
             path.push((&found.subject, found.content.references.iter(), Some((name.clone(), Arc::clone(found)))));
@@ -177,9 +177,8 @@ impl SchemaWorker {
 
     pub(crate) fn stored(&mut self, state: &RegistryState, one: &SchemaVersion) -> Result<ParsedSchema, WebError> {
         let cached = LinkedSchema::of(state, &one.subject, &one.content).and_then(|linked| self.cached(&linked));
-        let about = |why: &str| {
-            format!("Version {} of subject '{}' is stored, and cannot be used: {why}", one.version, one.subject)
-        };
+        let about =
+            |why: &str| format!("Stored version {} of subject '{}' cannot be used: {why}", one.version, one.subject);
         cached.map(|cached| cached.parsed.clone()).map_err(|why| WebError { message: about(&why.message), ..why })
     }
 
@@ -202,7 +201,7 @@ impl SchemaWorker {
 
     fn check_steps(&self) -> Result<(), WebError> {
         let why =
-            "the versions or records of this request together take more than ten times ottla.registry.work.steps.max";
+            "the versions or records in this request need more than ten times ottla.registry.work.steps.max in total";
         if self.steps / BUDGETS_MAX > self.steps_max { Err(errors::invalid_schema(why)) } else { Ok(()) }
     }
 }

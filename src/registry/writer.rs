@@ -81,7 +81,7 @@ impl<T: Send, D: Decide<T>> QueuedWrite for WaitingWrite<T, D> {
         let decided =
             (self.decide)(state, worker).and_then(|decision| match decision.records.iter().map(bytes).max() {
                 Some(bytes) if bytes > bytes_max => Err(errors::too_large(format!(
-                    "its record has {bytes} bytes; max.message.bytes of the topic is {bytes_max}"
+                    "the record is {bytes} bytes, but the topic's max.message.bytes is {bytes_max}"
                 ))),
                 _ => Ok(decision),
             });
@@ -125,10 +125,10 @@ impl TopicWriter {
         });
         let (caller, outcome) = oneshot::channel();
         let queued = queue.try_send(Box::new(WaitingWrite { decide, outcome: None, caller }));
-        queued.map_err(|_| WebError::new(42901, "Too many writes are waiting; try again"))?;
+        queued.map_err(|_| WebError::new(42901, "Too many pending writes; try again later"))?;
         let outcome = env.timeout(timeout + REQUEST_TIMEOUT, outcome).await;
-        let outcome = outcome.ok_or_else(|| errors::timed_out("other writes came first"))?;
-        outcome.unwrap_or_else(|_| Err(WebError::new(50001, "The write has failed; the broker's log says why")))
+        let outcome = outcome.ok_or_else(|| errors::timed_out("it was queued behind other writes"))?;
+        outcome.unwrap_or_else(|_| Err(WebError::new(50001, "The write failed; see the broker log")))
     }
 }
 
@@ -252,7 +252,8 @@ impl WriteRounds {
     async fn prepare(&self, on: &Replayed) -> Result<Option<WebError>, ClientError> {
         let (topic, config) = (&self.follower.topic, self.follower.parts.config.load_full());
         if self.follower.is_mirror() {
-            let why = format!("{topic} is a mirror, and read-only until `ottla cluster-mirrors --stop`");
+            let why =
+                format!("{topic} is a mirror topic and is read-only until you run `ottla cluster-mirrors --stop`");
             return Ok(Some(errors::not_permitted(why)));
         }
         let group = &config.broker().ottla_registry_group_id;
@@ -260,7 +261,7 @@ impl WriteRounds {
         let has_groups = self.follower.image().topics.by_name(internal_topics::CONSUMER_OFFSETS).is_some();
         if has_groups && self.client.has_members(group).await? {
             let why =
-                format!("Another schema registry owns {topic}: the group {group} has members. Write there, or stop it");
+                format!("Another schema registry owns {topic} (group {group} has members). Write to it, or stop it");
             return Ok(Some(errors::not_permitted(why)));
         }
         if on.topic.is_none() {
@@ -270,7 +271,7 @@ impl WriteRounds {
                 tracing::info!(
                     topic,
                     replicas,
-                    "the registry's topic gets one replica for each broker that has joined"
+                    "reduced the replication factor of the registry's topic to the number of brokers"
                 );
             }
             let settings = [("cleanup.policy", "compact"), ("unclean.leader.election.enable", "false")];

@@ -133,15 +133,15 @@ impl RestInstances {
     ) -> Result<(), WebError> {
         let (mut table, most) = (self.table.lock(), self.settings.instances_max);
         if table.has_stopped {
-            return Err(WebError::new(50302, "This node is stopping."));
+            return Err(WebError::new(50302, "This node is shutting down."));
         }
         if table.instances.contains_key(&key) {
             let InstanceKey { group, name, .. } = key;
-            return Err(WebError::new(40902, format!("A consumer instance {name} already exists in group {group}.")));
+            return Err(WebError::new(40902, format!("Consumer instance {name} already exists in group {group}.")));
         }
         let slot = self.slots.try_take(&key.principal, 1).ok_or_else(|| {
             let why = format!("This node allows {most} consumer instances (ottla.rest.consumer.instances.max)");
-            WebError::new(42901, format!("{why}, and one principal four fifths of those that others leave."))
+            WebError::new(42901, format!("{why}, and one principal can use at most 80% of those not used by others."))
         })?;
         let (consumer, used_at) = (Arc::new(consumer.into()), Mutex::new(self.env.now()));
         let instance = RestInstance {
@@ -221,7 +221,7 @@ async fn sweep(env: Env, table: Arc<Mutex<InstanceTable>>, timeout: Duration) {
             let timeout = if logged_out.contains(key) { timeout.min(LOGIN_GRACE) } else { timeout };
             let is_idle = idle_for(instance) >= timeout && instance.consumer.try_lock().is_ok();
             if is_idle {
-                tracing::info!("REST consumer {:?} of group {:?} had no request for {timeout:?}", key.name, key.group);
+                tracing::info!("REST consumer {:?} in group {:?} expired after {timeout:?} idle", key.name, key.group);
                 env.spawn(Arc::clone(instance).end());
             }
             !is_idle

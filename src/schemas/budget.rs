@@ -35,9 +35,7 @@ impl WorkBudget {
         self.text_bytes += bytes;
         if self.text_bytes > self.text_bytes_max {
             let most = self.text_bytes_max;
-            return Err(SchemaError(format!(
-                "as JSON, the record has more than {most} bytes (see ottla.memory.bytes)"
-            )));
+            return Err(SchemaError(format!("the record exceeds {most} bytes as JSON (see ottla.memory.bytes)")));
         }
         self.spend(1 + bytes / 16)
     }
@@ -47,7 +45,9 @@ impl WorkBudget {
         self.steps = self.steps.saturating_add(steps as u64);
         if self.is_used_up() {
             let most = self.steps_max;
-            return Err(SchemaError(format!("this takes more than {most} steps (ottla.registry.work.steps.max)")));
+            return Err(SchemaError(format!(
+                "processing takes more than {most} steps (ottla.registry.work.steps.max)"
+            )));
         }
         Ok(())
     }
@@ -66,7 +66,10 @@ impl WorkBudget {
     pub fn enter(&mut self) -> Result<(), SchemaError> {
         self.spend(1)?;
         if self.depth >= Self::DEPTH_MAX {
-            return Err(SchemaError(format!("types or references lead more than {} levels deep", Self::DEPTH_MAX)));
+            return Err(SchemaError(format!(
+                "types or references are nested more than {} levels deep",
+                Self::DEPTH_MAX
+            )));
         }
         self.depth += 1;
         Ok(())

@@ -83,7 +83,7 @@ pub fn check_login_options(values: &BTreeMap<String, String>) -> Result<(), Stri
     let names = jaas::option_names(text).map_err(|why| format!("sasl.jaas.config: {why}"))?;
     match names.iter().find(|name| !IDLE_OPTIONS.contains(&name.as_str())) {
         Some(name) => {
-            Err(format!("sasl.jaas.config: {name} is not supported; sasl.aws.credentials names the credentials"))
+            Err(format!("sasl.jaas.config: option {name} is not supported; use sasl.aws.credentials instead"))
         }
         None => Ok(()),
     }

@@ -77,19 +77,21 @@ impl TokenRules {
 
     fn check(&self, token: &str, now_ms: i64) -> Result<TokenHolder, TokenRefusal> {
         let parts: Vec<&str> = token.split('.').collect();
-        let &[head, claims, signature] = parts.as_slice() else { return Err(invalid("it has not three parts")) };
+        let &[head, claims, signature] = parts.as_slice() else {
+            return Err(invalid("the token is not a three-part JWT"));
+        };
         let json = |part: &str| decoded(part).and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
-        let (header, claims) = json(head).zip(json(claims)).ok_or_else(|| invalid("it is malformed"))?;
+        let (header, claims) = json(head).zip(json(claims)).ok_or_else(|| invalid("the token is malformed"))?;
         if !header["crit"].is_null() {
-            return Err(invalid("it has a critical header, and none is understood here"));
+            return Err(invalid("the token's crit header is not supported"));
         }
         let algorithm = header["alg"].as_str().unwrap_or_default();
         match &self.keys {
             None if algorithm == "none" && signature.is_empty() => {}
-            None => return Err(invalid("it is signed, and no keys are known")),
+            None => return Err(invalid("the token is signed, but no signing keys are configured")),
             Some(keys) => {
                 let signed = &token[..token.len() - signature.len() - 1];
-                let signature = decoded(signature).ok_or_else(|| invalid("its signature is malformed"))?;
+                let signature = decoded(signature).ok_or_else(|| invalid("the token's signature is malformed"))?;
                 keys.verify(algorithm, header["kid"].as_str(), signed.as_bytes(), &signature).map_err(invalid)?;
             }
         }
@@ -98,23 +100,23 @@ impl TokenRules {
 
     fn check_claims(&self, claims: &Value, now_ms: i64) -> Result<TokenHolder, TokenRefusal> {
         let time = |name: &str| claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
-        let expires_ms = time("exp").ok_or_else(|| invalid("it has no end"))?;
+        let expires_ms = time("exp").ok_or_else(|| invalid("the token has no valid exp claim"))?;
         if now_ms >= expires_ms.saturating_add(self.skew_ms) {
-            return Err(invalid("it has expired"));
+            return Err(invalid("the token has expired"));
         }
         if ["iat", "nbf"].iter().any(|name| !claims[name].is_null() && time(name).is_none_or(|millis| millis < 0)) {
-            return Err(invalid("one of its times is malformed"));
+            return Err(invalid("the token's iat or nbf claim is malformed"));
         }
         // Kafka does not mind a provider whose clock is ahead.
         let issued = time("iat").filter(|_| self.keys.is_none());
         if [issued, time("nbf")].into_iter().flatten().any(|begin| begin > now_ms + self.skew_ms) {
-            return Err(invalid("its time has not come"));
+            return Err(invalid("the token is not valid yet"));
         }
         if self.keys.is_some() && time("iat").is_none() {
-            return Err(invalid("it does not say when it was issued"));
+            return Err(invalid("the token has no iat claim"));
         }
         if self.issuer.is_some() && claims["iss"].as_str() != self.issuer.as_deref() {
-            return Err(invalid("it is of another issuer"));
+            return Err(invalid("the token's issuer does not match the expected issuer"));
         }
         let audiences = match &claims["aud"] {
             Value::String(audience) => vec![audience.as_str()],
@@ -122,14 +124,14 @@ impl TokenRules {
         };
         if !self.audiences.is_empty() && !audiences.iter().any(|one| self.audiences.iter().any(|wanted| wanted == one))
         {
-            return Err(invalid("it is for another audience"));
+            return Err(invalid("the token's audience does not match the expected audience"));
         }
         let scope = words(&claims[&self.scope_claim]);
         if let Some(missing) = self.required_scope.iter().find(|wanted| !scope.contains(&wanted.as_str())) {
-            return Err(TokenRefusal { status: "insufficient_scope", why: format!("it lacks the scope {missing}") });
+            return Err(TokenRefusal { status: "insufficient_scope", why: format!("the token lacks scope {missing}") });
         }
         let user = claims[&self.subject_claim].as_str().map(trim).filter(|user| !user.is_empty());
-        let user = user.ok_or_else(|| invalid(format!("it has no claim {}", self.subject_claim)))?.to_owned();
+        let user = user.ok_or_else(|| invalid(format!("the token has no {} claim", self.subject_claim)))?.to_owned();
         let groups =
             self.groups_claim.as_ref().map_or(Ok(Vec::new()), |claim| claim.groups(claims)).map_err(invalid)?;
         Ok(TokenHolder { user, groups, expires_ms })
@@ -168,17 +170,17 @@ impl BearerServer {
         }
         let malformed = |why: &str| BearerStep::Refused { why: why.to_owned(), told: None };
         let Some((acts_as, token)) = std::str::from_utf8(message).ok().and_then(parts) else {
-            return malformed("it is not as RFC 7628 has it");
+            return malformed("the client's message does not conform to RFC 7628");
         };
         match self.rules.check(token, now_ms) {
             Ok(holder) if !acts_as.is_empty() && acts_as != holder.user => BearerStep::Refused {
-                why: "the client asks to act as another user than that of the token".into(),
-                told: Some(format!("Authentication failed: the token is that of {}, not of {acts_as}", holder.user)),
+                why: "the authorization ID does not match the token's principal".into(),
+                told: Some(format!("Authentication failed: the token is for {}, not for {acts_as}", holder.user)),
             },
             Ok(holder) => BearerStep::Done(holder),
             Err(TokenRefusal { status, why }) => {
                 let told = json!({ "status": status }).to_string();
-                self.refused = Some((told.clone(), format!("the token: {why}")));
+                self.refused = Some((told.clone(), format!("token validation failed: {why}")));
                 BearerStep::Continue(told.into_bytes())
             }
         }
@@ -280,7 +282,7 @@ mod tests {
         let BearerStep::Refused { why, told } = server.receive(b"\x01", NOW_MS) else { panic!() };
         assert_eq!(
             (told.as_deref(), why.as_str()),
-            (Some(r#"{"status":"invalid_token"}"#), "the token: it has expired")
+            (Some(r#"{"status":"invalid_token"}"#), "token validation failed: the token has expired")
         );
         server.receive(&message(&unsigned(&claims())), NOW_MS + 60_000);
         let other = server.receive(b"\x01\x01", NOW_MS);
@@ -308,12 +310,12 @@ mod tests {
         assert!(check(|rules| rules.audiences = vec!["other".into()], same).unwrap_err().contains("audience"));
         assert_eq!(check(|rules| rules.required_scope = vec!["b".into()], same), Ok(holder()));
         assert!(check(|rules| rules.required_scope = vec!["c".into()], same).unwrap_err().contains("scope c"));
-        assert!(check(|rules| rules.subject_claim = "name".into(), same).unwrap_err().contains("no claim name"));
+        assert!(check(|rules| rules.subject_claim = "name".into(), same).unwrap_err().contains("no name claim"));
         let with_groups = |rules: &mut TokenRules| rules.groups_claim = GroupsClaim::parse("groups").ok();
         assert_eq!(check(with_groups, same).unwrap().groups, ["g"]);
-        assert!(check(with_groups, |claims| claims["groups"] = json!(1)).unwrap_err().contains("claim groups"));
-        assert!(check(|_| {}, |claims| claims["exp"] = Value::Null).unwrap_err().contains("no end"));
-        assert!(check(|_| {}, |claims| claims["nbf"] = json!(NOW_MS / 1000 + 5)).unwrap_err().contains("not come"));
+        assert!(check(with_groups, |claims| claims["groups"] = json!(1)).unwrap_err().contains("groups claim"));
+        assert!(check(|_| {}, |claims| claims["exp"] = Value::Null).unwrap_err().contains("no valid exp"));
+        assert!(check(|_| {}, |claims| claims["nbf"] = json!(NOW_MS / 1000 + 5)).unwrap_err().contains("valid yet"));
         assert!(check(|rules| rules.skew_ms = 9000, |claims| claims["nbf"] = json!(NOW_MS / 1000 + 5)).is_ok());
     }
 
@@ -349,7 +351,7 @@ mod tests {
         assert_eq!(check(header(), |claims| claims["iat"] = json!(NOW_MS / 1000 + 120)), "alice");
         assert_eq!(check(header(), |claims| claims["sub"] = json!(" admin\u{a0}")), "admin\u{a0}");
         assert!(check(header(), |claims| claims["nbf"] = json!("9999999999")).contains("malformed"));
-        assert!(check(json!({ "alg": "EdDSA", "kid": "ed", "crit": ["x"], "x": 1 }), |_| {}).contains("critical"));
+        assert!(check(json!({ "alg": "EdDSA", "kid": "ed", "crit": ["x"], "x": 1 }), |_| {}).contains("crit header"));
         assert!(keys.replace(br#"{"keys":[]}"#).is_err() && check(header(), |_| {}).contains("no key"));
     }
 
@@ -386,15 +388,15 @@ mod tests {
         let rules = rules(Some(keys));
         let why = |token: &str| rules.check(token, NOW_MS).unwrap_err().why;
         assert_eq!(rules.check(&signed("ES256", "one", &claims()), NOW_MS), Ok(holder()));
-        assert!(why(&signed("ES256", "two", &claims())).contains("no key \"two\""));
-        assert!(why(&signed("HS256", "one", &claims())).contains("is wrong"));
-        assert!(why(&signed("none", "one", &claims())).contains("is wrong"));
-        assert!(why(&unsigned(&claims())).contains("is wrong") || why(&unsigned(&claims())).contains("no key"));
+        assert!(why(&signed("ES256", "two", &claims())).contains("no key with ID \"two\""));
+        assert!(why(&signed("HS256", "one", &claims())).contains("is invalid"));
+        assert!(why(&signed("none", "one", &claims())).contains("is invalid"));
+        assert!(why(&unsigned(&claims())).contains("is invalid") || why(&unsigned(&claims())).contains("no key"));
         let mut other = claims();
         other["sub"] = json!("admin");
         let (good, forged) = (signed("ES256", "one", &claims()), signed("ES256", "one", &other));
         let forged =
             [good.split('.').next().unwrap(), forged.split('.').nth(1).unwrap(), good.rsplit('.').next().unwrap()];
-        assert!(why(&forged.join(".")).contains("is wrong"));
+        assert!(why(&forged.join(".")).contains("is invalid"));
     }
 }

@@ -20,8 +20,8 @@ impl GroupsClaim {
     pub fn parse(text: &str) -> Result<GroupsClaim, String> {
         let wrong = || {
             format!(
-                "{GROUPS_CLAIM}={text}: expected the name of a claim, a path such as realm_access.roles, or a name \
-                 with other signs in brackets, such as ['https://example.com/groups']"
+                "{GROUPS_CLAIM}={text}: expected a claim name, a path such as realm_access.roles, or a name with \
+                 special characters in brackets, such as ['https://example.com/groups']"
             )
         };
         let is_plain = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "_-:".contains(c));
@@ -45,10 +45,10 @@ impl GroupsClaim {
     /// The groups in a token's claims; none if it lacks this claim. The error is for the log.
     pub fn groups(&self, claims: &Value) -> Result<Vec<String>, String> {
         let path = self.0.join(".");
-        let unreadable = || format!("its claim {path} is neither a text nor a list of texts");
+        let unreadable = || format!("the token's {path} claim is neither a string nor an array of strings");
         // Entra ID puts a link in the place of more than 200 groups.
         if self.0.first().is_some_and(|first| !claims["_claim_names"][first].is_null()) {
-            return Err(format!("it has a link in the place of its claim {path}"));
+            return Err(format!("the token has a link (_claim_names) instead of the {path} claim"));
         }
         let inner = |outer: &'_ Value| outer.is_object() || outer.is_null();
         let claim = self.0.iter().try_fold(claims, |outer, name| inner(outer).then(|| &outer[name]));
@@ -59,7 +59,7 @@ impl GroupsClaim {
             _ => return Err(unreadable()),
         };
         if names.len() > GROUPS_MAX || names.iter().map(|name| name.len()).sum::<usize>() > GROUPS_BYTES_MAX {
-            return Err(format!("its claim {path} has more than {GROUPS_MAX} groups or {GROUPS_BYTES_MAX} bytes"));
+            return Err(format!("the token's {path} claim exceeds {GROUPS_MAX} groups or {GROUPS_BYTES_MAX} bytes"));
         }
         Ok(names.into_iter().map(str::to_owned).collect())
     }

@@ -97,11 +97,11 @@ pub(super) fn token_rules(
     let validator = &settings.sasl_oauthbearer_jwt_validator_class.0;
     if validator.ends_with("ClientJwtValidator") {
         return Err(format!(
-            "sasl.oauthbearer.jwt.validator.class={validator} checks no signature, and is for clients"
+            "sasl.oauthbearer.jwt.validator.class={validator} is for clients and does not verify signatures"
         ));
     }
     let url = filled(&settings.sasl_oauthbearer_jwks_endpoint_url);
-    let url = url.ok_or_else(|| format!("{KEYS_URL} is not set: no key could check a token"))?;
+    let url = url.ok_or_else(|| format!("{KEYS_URL} is required to verify token signatures"))?;
     let audiences = settings.sasl_oauthbearer_expected_audience.clone();
     if audiences.is_empty() && !settings.sasl_oauthbearer_allow_unverified_audience {
         return Err("set sasl.oauthbearer.expected.audience, or sasl.oauthbearer.allow.unverified.audience=true".into());
@@ -137,9 +137,9 @@ fn unsigned_token_rules(settings: &BrokerSettings, entry: &LoginEntry) -> Result
     let is_named = is_class(&settings.sasl_server_callback_handler_class, "UnsecuredValidatorCallbackHandler");
     if !is_named && !entry.options.keys().any(|option| option.starts_with("unsecured")) {
         return Err(format!(
-            "OAUTHBEARER without sasl.server.callback.handler.class believes whatever an unsigned token says. For \
-             production set it to org.apache.kafka.common.security.oauthbearer.{VALIDATOR}; for tests, say so with an \
-             option such as unsecuredLoginStringClaim_sub in the login settings"
+            "OAUTHBEARER without sasl.server.callback.handler.class trusts any unsigned token. For production, set it \
+             to org.apache.kafka.common.security.oauthbearer.{VALIDATOR}; for testing, opt in with a JAAS option such \
+             as unsecuredLoginStringClaim_sub"
         ));
     }
     let option = |name: &str, default: &'static str| {
@@ -186,7 +186,7 @@ pub(super) fn token_source(
         };
         let is_key = !key.is_empty() && key != "auth" && key.chars().all(|letter| letter.is_ascii_alphabetic());
         if !is_key || !value.chars().all(|letter| letter.is_ascii_graphic() || letter.is_ascii_whitespace()) {
-            return Err(format!("the option {name} is no extension that RFC 7628 allows"));
+            return Err(format!("option {name} is not a valid SASL extension (RFC 7628)"));
         }
         extensions.insert(key.to_owned(), value);
     }
@@ -203,7 +203,7 @@ fn unsigned_claims(entry: &LoginEntry) -> Result<Map<String, Value>, String> {
         };
         let value = match kind {
             "String" => Value::from(text),
-            "Number" => text.trim().parse::<f64>().map_err(|_| format!("the option {name} is not a number"))?.into(),
+            "Number" => text.trim().parse::<f64>().map_err(|_| format!("option {name} is not a number"))?.into(),
             "List" => text.chars().next().into_iter().flat_map(|mark| text.split(mark).skip(1)).collect(),
             _ => continue,
         };
@@ -234,8 +234,8 @@ fn endpoint(
             ClientProof::AssertionFile(path.to_owned())
         }
         _ if filled(&settings.sasl_oauthbearer_assertion_claim_iss).is_some() => {
-            return Err("sasl.oauthbearer.assertion.claim.iss is set, and assertions are not made here: set \
-                        sasl.oauthbearer.assertion.file, or a client id and a secret"
+            return Err("sasl.oauthbearer.assertion.claim.iss is set, but Ottla cannot create assertions: set \
+                 sasl.oauthbearer.assertion.file, or a client ID and secret"
                 .into());
         }
         (None, Some(id), Some(secret)) => {
@@ -245,7 +245,7 @@ fn endpoint(
         }
         _ => {
             return Err(format!(
-                "{TOKEN_URL} needs clientId and clientSecret in the login settings, or \
+                "{TOKEN_URL} requires clientId and clientSecret in the JAAS configuration, or \
                  sasl.oauthbearer.client.credentials.client.id and sasl.oauthbearer.client.credentials.client.secret"
             ));
         }
@@ -263,13 +263,13 @@ fn web_access(key: &str, url: &str, entry: &LoginEntry, around: Surroundings<'_>
     const ALLOWED: &str = "org.apache.kafka.sasl.oauthbearer.allowed.urls";
     let scheme = url.split_once(':').map(|(scheme, _)| scheme.to_lowercase()).unwrap_or_default();
     if !["http", "https", "file"].contains(&scheme.as_str()) {
-        return Err(format!("{key}={url}: expected an address that begins with https:, http: or file:"));
+        return Err(format!("{key}={url}: expected a URL that starts with https:, http: or file:"));
     }
     if around.java.value(ALLOWED).is_some_and(|allowed| !allowed.split(',').any(|one| one.trim() == url)) {
-        return Err(format!("{key}={url} is not among those of -D{ALLOWED}"));
+        return Err(format!("{key}={url} is not listed in -D{ALLOWED}"));
     }
     let access = WebAccess::to(url, &entry.texts().collect(), around.java, around.read_file);
-    access.map_err(|why| format!("the options of OAuthBearerLoginModule, for {key}: {why}"))
+    access.map_err(|why| format!("invalid OAuthBearerLoginModule options for {key}: {why}"))
 }
 
 /// A value in a form of the web.

@@ -29,8 +29,8 @@ impl LoginModule {
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule" => Ok(LoginModule::OAuthBearer),
             "com.sun.security.auth.module.Krb5LoginModule" => Ok(LoginModule::Kerberos),
             _ => Err(JaasError(format!(
-                "the login module {class} is a Java class, which cannot be run here; PlainLoginModule and \
-                 ScramLoginModule of org.apache.kafka.common.security are built in"
+                "login module {class} is not supported, because Ottla cannot load Java classes; PlainLoginModule and \
+                 ScramLoginModule from org.apache.kafka.common.security are built in"
             ))),
         }
     }
@@ -78,7 +78,7 @@ pub fn entry(text: &str) -> Result<LoginEntry, JaasError> {
     let WrittenEntry { class, options } = tokens.entry()?;
     match tokens.next()? {
         Token::End => Ok(LoginEntry { module: LoginModule::named(&class)?, options }),
-        _ => Err(JaasError("it holds more than one login module".into())),
+        _ => Err(JaasError("only one login module is allowed".into())),
     }
 }
 
@@ -123,7 +123,7 @@ impl LoginFile {
         let mut named = self.0.iter().filter(|(one, _)| one == name);
         let (_, entries) = named.next()?;
         if named.next().is_some() {
-            return Some(Err(JaasError(format!("it has two sections {name}"))));
+            return Some(Err(JaasError(format!("duplicate section {name}"))));
         }
         let entry = |written: &WrittenEntry| {
             let option = |(key, value): (&String, &Secret)| Ok((key.clone(), expanded(key, value, java)?));
@@ -143,14 +143,14 @@ fn expanded(key: &str, value: &Secret, java: &JavaOptions) -> Result<Secret, Jaa
     while let Some((before, (name, behind))) =
         rest.split_once("${").and_then(|(before, behind)| Some((before, behind.split_once('}')?)))
     {
-        let unset = || JaasError(format!("the option {key} has ${{{name}}}, and KAFKA_OPTS has no -D{name}=…"));
+        let unset = || JaasError(format!("option {key} refers to ${{{name}}}, but KAFKA_OPTS has no -D{name}=…"));
         let value = if name == "/" { "/" } else { java.value(name).ok_or_else(unset)? };
         expanded.extend([before, value]);
         rest = behind;
     }
     expanded.push_str(rest);
     match expanded.is_empty() && !text.is_empty() {
-        true => Err(JaasError(format!("the option {key} is empty with the options of Java in it"))),
+        true => Err(JaasError(format!("option {key} is empty after expanding system properties"))),
         false => Ok(Secret(expanded.into_bytes())),
     }
 }
@@ -180,7 +180,7 @@ impl Tokens<'_> {
             let name = match self.next()? {
                 Token::End => return Ok(sections),
                 Token::Text(name) => name,
-                Token::Mark(mark) => return Err(JaasError(format!("expected the name of a section, found `{mark}`"))),
+                Token::Mark(mark) => return Err(JaasError(format!("expected a section name, found `{mark}`"))),
             };
             self.expect('{')?;
             let mut entries = Vec::new();
@@ -208,7 +208,7 @@ impl Tokens<'_> {
                 }
                 Ok(Token::Text(word))
             }
-            other => Err(JaasError(format!("`{other}` stands outside quotes"))),
+            other => Err(JaasError(format!("unexpected `{other}` outside quotes"))),
         }
     }
 
@@ -240,14 +240,14 @@ impl Tokens<'_> {
             match self.left.next() {
                 Some(end) if end == quote => return Ok(Token::Text(text)),
                 Some('\\') => text.push(self.escaped()?),
-                None | Some('\n' | '\r') => return Err(JaasError("a quoted text does not end on its line".into())),
+                None | Some('\n' | '\r') => return Err(JaasError("unterminated quoted string".into())),
                 Some(other) => text.push(other),
             }
         }
     }
 
     fn escaped(&mut self) -> Result<char, JaasError> {
-        let escaped = self.left.next().ok_or_else(|| JaasError("it ends behind a backslash".into()))?;
+        let escaped = self.left.next().ok_or_else(|| JaasError("input ends after a backslash".into()))?;
         Ok(match escaped {
             'n' => '\n',
             't' => '\t',
@@ -272,7 +272,7 @@ impl Tokens<'_> {
     fn expect(&mut self, mark: char) -> Result<(), JaasError> {
         match self.next()? {
             Token::Mark(found) if found == mark => Ok(()),
-            Token::End => Err(JaasError(format!("it ends where `{mark}` is expected"))),
+            Token::End => Err(JaasError(format!("expected `{mark}`, found end of input"))),
             _ => Err(JaasError(format!("`{mark}` is missing"))),
         }
     }
@@ -299,7 +299,7 @@ impl Tokens<'_> {
         let class = self.text("the login module")?;
         let flag = self.text("the control flag, such as `required`,")?;
         if !FLAGS.contains(&flag.to_lowercase().as_str()) {
-            return Err(JaasError(format!("`{flag}` is no control flag: expected one of {}", FLAGS.join(", "))));
+            return Err(JaasError(format!("invalid control flag `{flag}`: expected one of {}", FLAGS.join(", "))));
         }
         let mut options = BTreeMap::new();
         while !self.takes(';')? {
@@ -308,7 +308,7 @@ impl Tokens<'_> {
                 _ => return Err(JaasError("the semicolon at the end of the login module is missing".into())),
             };
             self.expect('=')?;
-            let value = self.text(&format!("the value of the option {name}"))?;
+            let value = self.text(&format!("the value of option {name}"))?;
             options.insert(name, Secret(value.into_bytes()));
         }
         Ok(WrittenEntry { class, options })
@@ -353,13 +353,13 @@ mod tests {
         let error = |text: &str| entry(text).unwrap_err().0;
         assert!(error("").contains("login module is missing"));
         assert!(error(PLAIN).contains("control flag"));
-        assert!(error(&format!("{PLAIN} needed;")).contains("`needed` is no control flag"));
+        assert!(error(&format!("{PLAIN} needed;")).contains("invalid control flag `needed`"));
         assert!(error(&format!("{PLAIN} required a=b")).contains("semicolon"));
         assert!(error(&format!("{PLAIN} required a;")).contains("`=` is missing"));
-        assert!(error(&format!("{PLAIN} required a=;")).contains("the value of the option a is missing"));
-        assert!(error(&format!("{PLAIN} required a=\"secret\n\";")).contains("does not end on its line"));
-        assert!(error(&format!("{PLAIN} required; {PLAIN} required;")).contains("more than one"));
-        assert!(error("com.example.Module required;").contains("com.example.Module is a Java class"));
+        assert!(error(&format!("{PLAIN} required a=;")).contains("the value of option a is missing"));
+        assert!(error(&format!("{PLAIN} required a=\"secret\n\";")).contains("unterminated quoted string"));
+        assert!(error(&format!("{PLAIN} required; {PLAIN} required;")).contains("only one login module"));
+        assert!(error("com.example.Module required;").contains("com.example.Module is not supported"));
         let shown = format!("{:?}", entry(&format!("{PLAIN} required password=secret;")));
         assert!(!shown.contains("secret"), "{shown}");
     }
@@ -379,7 +379,7 @@ mod tests {
         assert_eq!(users.keys().collect::<Vec<_>>(), ["admin", "alice"]);
         assert_eq!(sections["KafkaServer"][0].option("username"), Some("admin"));
         assert!(file("KafkaServer {").unwrap_err().0.contains("missing"));
-        assert!(file("KafkaServer { }").unwrap_err().0.contains("it ends where `;`"));
+        assert!(file("KafkaServer { }").unwrap_err().0.contains("expected `;`, found end of input"));
     }
 
     #[test]
@@ -392,10 +392,12 @@ mod tests {
         let java = JavaOptions::of(&[("KAFKA_OPTS".into(), "-Dadmin.pw=secret".into())]);
         assert_eq!(file.section("KafkaServer", &java).unwrap().unwrap()[0].option("user_admin"), Some("asecret/${"));
         let refused = |name: &str| file.section(name, &JavaOptions::default()).unwrap().unwrap_err().0;
-        assert!(refused("KafkaServer").contains("user_admin has ${admin.pw}") && refused("Client").contains("Other"));
+        assert!(
+            refused("KafkaServer").contains("user_admin refers to ${admin.pw}") && refused("Client").contains("Other")
+        );
         assert!(file.section("KafkaClient", &java).is_none());
         let twice = LoginFile::parse("A { }; A { };").unwrap();
-        assert!(twice.section("A", &java).unwrap().unwrap_err().0.contains("two sections A"));
+        assert!(twice.section("A", &java).unwrap().unwrap_err().0.contains("duplicate section A"));
         assert!(LoginFile::parse("A {\r\n\r\n b c; };").err().unwrap().0.starts_with("line 3: "));
     }
 

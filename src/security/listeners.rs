@@ -204,24 +204,28 @@ impl SecuritySettings {
             warnings.extend(listener.tls.iter().flat_map(|tls| tls.warnings(name, now_ms)));
             if listener.mechanisms.iter().any(|one| one.token_rules.as_ref().is_some_and(|rules| rules.keys.is_none()))
             {
-                warnings.push(format!("listener {name} believes unsigned tokens: every client can be any user"));
+                warnings.push(format!("listener {name} accepts unsigned tokens: any client can impersonate any user"));
             }
         }
         for OutgoingSecurity { listener, tls, credentials, .. } in [&self.to_brokers, &self.to_controllers] {
             if let Some(Credentials::Missing(why)) = credentials.load().as_deref() {
-                warnings.push(format!("{why}. So no other node can join this one, and it writes no dead letters"));
+                warnings.push(format!(
+                    "{why}. As a result, no other node can join this one, and it cannot write dead-letter records"
+                ));
             }
             let own = self.listeners.get(listener).and_then(|listener| listener.tls.as_ref());
             if let Some(Err(why)) = tls.as_ref().zip(own).map(|(tls, own)| tls.trusts(own, now_ms)) {
                 warnings.push(format!(
-                    "the trust store of listener {listener} does not stand for its own key store, so nodes with these \
-                     settings cannot connect to each other: {why}"
+                    "listener {listener}: the truststore does not trust the keystore's certificate, so nodes with \
+                     these settings cannot connect to each other: {why}"
                 ));
             }
         }
         let super_users = self.authorizer.iter().flat_map(|authorizer| &authorizer.super_users);
         warnings.extend(super_users.filter(|name| crate::roles::is_collective(name)).map(|name| {
-            format!("super.users names {name}, whose members are no super users: give it ACLs, or name each user")
+            format!(
+                "super.users lists {name}, but its members do not become super users: grant it ACLs, or list each user"
+            )
         }));
         warnings
     }
@@ -295,9 +299,7 @@ impl SecuritySettings {
                 continue;
             };
             let same = fetched.iter().find(|one| one.url == keys.url);
-            *keys = same
-                .cloned()
-                .ok_or("sasl.oauthbearer.jwks.endpoint.url is read at a start, and cannot be set while running")?;
+            *keys = same.cloned().ok_or("sasl.oauthbearer.jwks.endpoint.url cannot be changed without a restart")?;
         }
         Ok(Some(logins))
     }

@@ -79,7 +79,7 @@ impl<'a> LoginReader<'a> {
             let handler = settings.sasl_server_callback_handler_class.as_ref().map_or("", |class| &class.0);
             // Kafka looks only at the handler of the mechanism itself.
             if !handler.is_empty() && !handles(handler, mechanism) && config.is_set_on(listener, Some(&name), HANDLER) {
-                return Err(format!("Listener {listener}: {HANDLER}={handler} cannot check logins by {mechanism}"));
+                return Err(format!("Listener {listener}: {HANDLER}={handler} does not support {mechanism}"));
             }
             let mut token_rules = None;
             if mechanism == SaslMechanism::OAuthBearer {
@@ -102,7 +102,7 @@ impl<'a> LoginReader<'a> {
             });
         }
         match mechanisms.is_empty() {
-            true => Err(format!("Listener {listener} uses SASL, and {ENABLED_MECHANISMS} names no mechanism")),
+            true => Err(format!("Listener {listener} uses SASL, but {ENABLED_MECHANISMS} is empty")),
             false => Ok(mechanisms),
         }
     }
@@ -111,8 +111,8 @@ impl<'a> LoginReader<'a> {
     pub fn of_node(&self, config: &Config, listener: &str, mechanism_name: &str) -> Result<Credentials, String> {
         let told = |why: String| {
             format!(
-                "This node logs in to listener {listener} of other nodes by {mechanism_name}, as \
-                 sasl.mechanism.inter.broker.protocol or sasl.mechanism.controller.protocol says: {why}"
+                "Cannot authenticate to other nodes on listener {listener} with {mechanism_name} (set by \
+                 sasl.mechanism.inter.broker.protocol or sasl.mechanism.controller.protocol): {why}"
             )
         };
         let mechanism = mechanism(mechanism_name).map_err(told)?;
@@ -130,7 +130,7 @@ impl<'a> LoginReader<'a> {
         let entries = match &settings.sasl_jaas_config {
             Some(text) => vec![jaas::entry(text.reveal()).map_err(|why| format!("{JAAS_CONFIG}: {why}"))?],
             None => self.section(&["KafkaClient"])?.ok_or_else(|| {
-                format!("no login settings are found: set {JAAS_CONFIG}, or add a section KafkaClient to {THE_FILE}")
+                format!("no JAAS configuration found: set {JAAS_CONFIG}, or add a KafkaClient section to {THE_FILE}")
             })?,
         };
         match self.credentials(settings, mechanism, &entries)? {
@@ -151,13 +151,14 @@ impl<'a> LoginReader<'a> {
             SaslMechanism::Plain => of(LoginModule::Plain).chain(of(LoginModule::Scram)),
             SaslMechanism::Scram(_) => of(LoginModule::Scram).chain(of(LoginModule::Plain)),
             SaslMechanism::OAuthBearer => {
-                let entry =
-                    of(LoginModule::OAuthBearer).next().ok_or("the login settings lack OAuthBearerLoginModule")?;
+                let entry = of(LoginModule::OAuthBearer)
+                    .next()
+                    .ok_or("the JAAS configuration has no OAuthBearerLoginModule")?;
                 return Ok(match identity_provider::token_source(settings, entry, self.around)? {
                     Some(source) => Credentials::Token(Arc::new(source)),
                     None => Credentials::Missing(
-                        "no token can be had: set sasl.oauthbearer.token.endpoint.url, or for tests \
-                         unsecuredLoginStringClaim_sub in the login settings"
+                        "cannot obtain a token: set sasl.oauthbearer.token.endpoint.url or, for testing, \
+                         unsecuredLoginStringClaim_sub in the JAAS configuration"
                             .into(),
                     ),
                 });
@@ -171,7 +172,7 @@ impl<'a> LoginReader<'a> {
             })
         });
         Ok(login.map_or_else(
-            || Credentials::Missing("the login settings lack username and password".into()),
+            || Credentials::Missing("the JAAS configuration has no username and password".into()),
             Credentials::Password,
         ))
     }
@@ -198,7 +199,7 @@ impl<'a> LoginReader<'a> {
     /// The first of these sections that the login file has.
     fn section(&self, names: &[&str]) -> Result<Option<Vec<LoginEntry>>, String> {
         let Some(path) = self.around.java.login_file() else { return Ok(None) };
-        let refused = |why: &str| format!("{path}, which java.security.auth.login.config names: {why}");
+        let refused = |why: &str| format!("JAAS file {path} (java.security.auth.login.config): {why}");
         let file = self.file.get_or_init(|| {
             let bytes = (self.around.read_file)(path).map_err(|why| why.to_string())?;
             LoginFile::parse(&ottla_config::decode(&bytes)?).map_err(|why| why.0)
@@ -208,7 +209,7 @@ impl<'a> LoginReader<'a> {
     }
 }
 
-const THE_FILE: &str = "the file that -Djava.security.auth.login.config names in KAFKA_OPTS";
+const THE_FILE: &str = "the JAAS file (-Djava.security.auth.login.config in KAFKA_OPTS)";
 
 fn jaas_key(listener: &str, mechanism: SaslMechanism) -> String {
     format!("listener.name.{listener}.{mechanism}.{JAAS_CONFIG}").to_lowercase()
@@ -216,8 +217,8 @@ fn jaas_key(listener: &str, mechanism: SaslMechanism) -> String {
 
 fn not_found(listener: &str, mechanism: SaslMechanism) -> String {
     format!(
-        "Listener {listener} offers {mechanism}, and no login settings are found for it: set {}, or add its login \
-         module to the section KafkaServer of {THE_FILE}",
+        "Listener {listener} enables {mechanism}, but has no JAAS configuration for it: set {}, or add the login \
+         module to the KafkaServer section of {THE_FILE}",
         jaas_key(listener, mechanism)
     )
 }
@@ -236,8 +237,8 @@ fn mechanism(name: &str) -> Result<SaslMechanism, String> {
     SaslMechanism::named(name).ok_or_else(|| {
         let built_in = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
         match name {
-            "GSSAPI" => format!("GSSAPI (Kerberos), which is the default, is not built in; use one of {built_in}"),
-            _ => format!("{name} is not built in; use one of {built_in}"),
+            "GSSAPI" => format!("GSSAPI (Kerberos), which is the default, is not supported; use one of {built_in}"),
+            _ => format!("{name} is not supported; use one of {built_in}"),
         }
     })
 }

@@ -79,8 +79,8 @@ fn rule(text: &str) -> Result<(MappingRule, &str), String> {
         "U" => Letters::Capital,
         _ => return Err("only L or U may follow the last slash".into()),
     };
-    let pattern = JavaPattern::new(pattern).map_err(|why| format!("its pattern is not understood: {why}"))?;
-    let replacement = replacement(written, &pattern).ok_or("a `$` in its replacement names no group of its pattern")?;
+    let pattern = JavaPattern::new(pattern).map_err(|why| format!("invalid pattern: {why}"))?;
+    let replacement = replacement(written, &pattern).ok_or("a `$` in the replacement refers to an unknown group")?;
     Ok((MappingRule::Pattern { pattern: Box::new(pattern), replacement, letters }, left))
 }
 
@@ -147,7 +147,7 @@ mod tests {
             assert_eq!(mapped(rules, "CN=alice").as_deref(), Some(expected), "{rules}");
         }
         for rules in ["RULE:a/$1/", "RULE:(a)/$/", "RULE:(a)/${b}/"] {
-            assert!(PrincipalMapping::parse(rules).unwrap_err().contains("names no group"), "{rules}");
+            assert!(PrincipalMapping::parse(rules).unwrap_err().contains("unknown group"), "{rules}");
         }
     }
 

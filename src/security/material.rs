@@ -75,7 +75,7 @@ fn refuse_stricter_java(around: Surroundings<'_>) -> Result<(), String> {
     const REVOCATION: &str = "com.sun.net.ssl.checkRevocation";
     const PROPERTIES: &str = "java.security.properties";
     if around.java.value(REVOCATION).is_some_and(|value| !value.eq_ignore_ascii_case("false")) {
-        return Err(format!("-D{REVOCATION} is set, and revoked certificates cannot be told from others here"));
+        return Err(format!("-D{REVOCATION} is set, but certificate revocation checking is not supported"));
     }
     let path = around.java.value(PROPERTIES).map(|named| named.trim_start_matches('='));
     // Java goes on without a file that it cannot read.
@@ -85,7 +85,7 @@ fn refuse_stricter_java(around: Surroundings<'_>) -> Result<(), String> {
         .iter()
         .find(|key| entries.contains_key(**key))
     {
-        Some(key) => Err(format!("-D{PROPERTIES} names a file that sets {key}, which cannot be honoured here")),
+        Some(key) => Err(format!("the file in -D{PROPERTIES} sets {key}, which is not supported")),
         None => Ok(()),
     }
 }
@@ -113,7 +113,7 @@ fn secret(text: &str) -> Secret {
 impl MaterialReader<'_> {
     fn file(&mut self, key: &str, path: &str) -> Result<Vec<u8>, String> {
         // A text in PEM that was given for a path may hold a key.
-        let shown = if path.contains("-BEGIN ") { "(a text in PEM, not a path)" } else { path };
+        let shown = if path.contains("-BEGIN ") { "(PEM content instead of a path)" } else { path };
         let bytes = (self.around.read_file)(path).map_err(|why| format!("{key}={shown}: {why}"))?;
         self.seen.push(bytes.clone());
         Ok(bytes)
@@ -134,8 +134,8 @@ impl MaterialReader<'_> {
                 let identity = stores::pem_identity(key, chain, &passwords.key);
                 identity.map(Some).map_err(|why| format!("ssl.keystore.key and {CHAIN}: {why}"))
             }
-            (Some(_), None, None) => Err(format!("ssl.keystore.key is set, and {CHAIN} is not")),
-            (None, Some(_), _) => Err(format!("{CHAIN} is set, and ssl.keystore.key is not")),
+            (Some(_), None, None) => Err(format!("ssl.keystore.key is set, but {CHAIN} is not")),
+            (None, Some(_), _) => Err(format!("{CHAIN} is set, but ssl.keystore.key is not")),
             (None, None, Some(path)) => {
                 let identity = stores::identity(&self.file("ssl.keystore.location", path)?, &passwords);
                 identity.map(Some).map_err(|why| format!("ssl.keystore.location={path}: {why}"))
@@ -167,7 +167,7 @@ impl MaterialReader<'_> {
             (None, None) if !is_used => Ok(Vec::new()),
             (None, None) if path.is_some() => Err(format!("{LOCATION} is empty")),
             (None, None) if settings.ssl_truststore_certificates.is_some() => Err(format!("{INLINE} is empty")),
-            (None, None) if password.is_some() => Err(format!("ssl.truststore.password is set, and {LOCATION} is not")),
+            (None, None) if password.is_some() => Err(format!("ssl.truststore.password is set, but {LOCATION} is not")),
             (None, None) => match java.value(OF_JAVA) {
                 Some(path) => self.trust_store(
                     &format!("-D{OF_JAVA}"),

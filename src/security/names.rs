@@ -38,7 +38,8 @@ pub fn distinguished_name(certificate: &[u8]) -> Result<String, String> {
 /// The alternative names of the holder of a certificate, each with its kind.
 pub fn alternative_names(certificate: &[u8]) -> Result<BTreeSet<String>, String> {
     let parsed = parsed(certificate)?;
-    let extension = parsed.subject_alternative_name().map_err(|why| format!("its alternative names: {why}"))?;
+    let extension =
+        parsed.subject_alternative_name().map_err(|why| format!("invalid subject alternative names: {why}"))?;
     let names = extension.iter().flat_map(|extension| &extension.value.general_names);
     Ok(names.map(|name| name.to_string()).collect())
 }

@@ -26,7 +26,7 @@ pub fn blocks(text: &str, kind: &str) -> Result<Vec<PemBlock>, String> {
     while let Some((before, behind)) = rest.split_once(BEGIN) {
         let number = blocks.len() + 1;
         let malformed = |why: &str| format!("malformed PEM: {} number {number} {why}", kind.to_lowercase());
-        let (label, behind) = behind.split_once('-').ok_or_else(|| malformed("is cut off"))?;
+        let (label, behind) = behind.split_once('-').ok_or_else(|| malformed("is truncated"))?;
         let label = label.split_whitespace().collect::<Vec<_>>().join(" ");
         rest = behind;
         let is_comment = before.rsplit(['\n', '\r']).next().is_some_and(|line| line.trim_start().starts_with('#'));
@@ -36,11 +36,11 @@ pub fn blocks(text: &str, kind: &str) -> Result<Vec<PemBlock>, String> {
         let body = behind.split_once(END).filter(|(body, _)| !body.contains(BEGIN));
         let (body, _) = body.ok_or_else(|| malformed("has no END line"))?;
         if body.contains("ENCRYPTED") {
-            return Err("its key is encrypted in OpenSSL's old form: convert it with `openssl pkcs8 -topk8`".into());
+            return Err("the key uses legacy OpenSSL encryption: convert it with `openssl pkcs8 -topk8`".into());
         }
         let body = body.trim_matches('-').replace(r"\r", "").replace(r"\n", "");
         let body: String = body.chars().filter(|letter| !letter.is_whitespace() && *letter != '\\').collect();
-        blocks.push(PemBlock { label, bytes: BASE64.decode(body).map_err(|_| malformed("is not in base64"))? });
+        blocks.push(PemBlock { label, bytes: BASE64.decode(body).map_err(|_| malformed("is not valid base64"))? });
     }
     Ok(blocks)
 }
@@ -72,7 +72,7 @@ mod tests {
     #[test]
     fn errors_show_nothing_of_it() {
         let refused = |text: String| read(text.as_bytes()).unwrap_err();
-        assert_eq!(refused(TWO.replace("dHdv", "dH!v")), "malformed PEM: key number 2 is not in base64");
+        assert_eq!(refused(TWO.replace("dHdv", "dH!v")), "malformed PEM: key number 2 is not valid base64");
         assert_eq!(refused(TWO.replace("-----END A KEY-----", "")), "malformed PEM: key number 1 has no END line");
         assert!(refused(TWO.replace("dHdv", "Proc-Type: 4,ENCRYPTED\ndHdv")).contains("openssl pkcs8"));
     }

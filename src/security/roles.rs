@@ -35,7 +35,7 @@ impl RoleMembership {
                 Ok(RoleMembership { role: role.into(), member: member.into() })
             }
             _ => Err(format!(
-                "A member of a role is one user or one group, written User:name or Group:name, not '{member}'"
+                "Invalid role member '{member}': expected a single user or group, as User:name or Group:name"
             )),
         }
     }
@@ -88,7 +88,7 @@ pub fn is_collective(principal: &str) -> bool {
 
 /// Refuses what cannot be the name of a role.
 pub fn check_role_name(name: &str) -> Result<(), String> {
-    is_single(name).then_some(()).ok_or_else(|| format!("A role cannot be called '{name}'"))
+    is_single(name).then_some(()).ok_or_else(|| format!("Invalid role name '{name}'"))
 }
 
 /// Refuses an ACL about roles or groups that would not do what it seems to say.
@@ -99,13 +99,13 @@ pub fn check_acl(Acl { pattern, rule }: &Acl) -> Result<(), String> {
                 RoleMembership::new(role, &pattern.name)?;
             }
             Err(format!(
-                "An ACL for {} makes a member of a role. It must allow the operation All, from every host, on a \
-                 literal resource of the type User",
+                "An ACL for {} defines a role membership. It must allow operation All from all hosts on a \
+                 literal resource of type User",
                 rule.principal
             ))
         }
         Some((kind @ (GROUP | ROLE | REDPANDA_ROLE), name)) if !is_single(name) => {
-            Err(format!("{kind}:{name} would match no client. Only User:* stands for everybody"))
+            Err(format!("{kind}:{name} would match no client. Only User:* is supported as a wildcard"))
         }
         _ => Ok(()),
     }

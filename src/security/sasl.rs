@@ -124,7 +124,9 @@ impl SaslExchange {
                 }
                 Err(scram::ScramRefusal(why)) => SaslStep::Refused { why: why.to_owned(), told: None },
             },
-            SaslExchange::OAuthBearer(None) => SaslStep::Refused { why: "no token is accepted".into(), told: None },
+            SaslExchange::OAuthBearer(None) => {
+                SaslStep::Refused { why: "token validation is not configured".into(), told: None }
+            }
             SaslExchange::OAuthBearer(Some(server)) => match server.receive(token, now_ms) {
                 BearerStep::Continue(answer) => SaslStep::Continue(answer),
                 BearerStep::Done(TokenHolder { user, groups, expires_ms }) => {

@@ -201,7 +201,7 @@ impl ScramServer {
         message: &[u8],
         credential: impl Fn(&ScramUser) -> Option<ScramCredential>,
     ) -> Result<ScramStep, ScramRefusal> {
-        let text = std::str::from_utf8(message).map_err(|_| ScramRefusal("a message is not UTF-8"))?;
+        let text = std::str::from_utf8(message).map_err(|_| ScramRefusal("SCRAM message is not valid UTF-8"))?;
         match self.sent.take() {
             None => self.first(text, credential),
             Some(sent) => self.last(text, &sent),
@@ -213,9 +213,9 @@ impl ScramServer {
         text: &str,
         credential: impl Fn(&ScramUser) -> Option<ScramCredential>,
     ) -> Result<ScramStep, ScramRefusal> {
-        let malformed = ScramRefusal("malformed first message");
+        let malformed = ScramRefusal("malformed client-first message");
         // `n,` says that the client binds no channel; then comes the name it wants to act as, if any.
-        let rest = text.strip_prefix("n,").ok_or(ScramRefusal("the client asks for channel binding"))?;
+        let rest = text.strip_prefix("n,").ok_or(ScramRefusal("channel binding is not supported"))?;
         let (acts_as, bare) = rest.split_once(',').ok_or(malformed)?;
         let mut fields = bare.split(',');
         let name_of_user = fields.next().and_then(|field| field.strip_prefix("n=")).and_then(name).ok_or(malformed)?;
@@ -224,7 +224,7 @@ impl ScramServer {
             return Err(malformed);
         }
         if !acts_as.is_empty() && acts_as.strip_prefix("a=").and_then(name).as_ref() != Some(&name_of_user) {
-            return Err(ScramRefusal("the client asks to act as another user"));
+            return Err(ScramRefusal("the authorization ID does not match the username"));
         }
         let is_token = fields.filter_map(|field| field.strip_prefix("tokenauth=")).any(is_true);
         let user = ScramUser { name: name_of_user, is_token };
@@ -243,7 +243,7 @@ impl ScramServer {
     }
 
     fn last(&self, text: &str, sent: &FirstMessages) -> Result<ScramStep, ScramRefusal> {
-        let malformed = ScramRefusal("malformed last message");
+        let malformed = ScramRefusal("malformed client-final message");
         let (unproven, proof) = text.rsplit_once(",p=").ok_or(malformed)?;
         let proof = BASE64.decode(proof).map_err(|_| malformed)?;
         let mut fields = unproven.split(',');
@@ -251,11 +251,11 @@ impl ScramServer {
         let nonce = fields.next().and_then(|field| field.strip_prefix("r=")).ok_or(malformed)?;
         let head = BASE64.decode(head).map_err(|_| malformed)?;
         if head != sent.head.as_bytes() && head != b"n,," {
-            return Err(ScramRefusal("the head of the last message is not that of the first"));
+            return Err(ScramRefusal("the GS2 header differs between the client's first and final messages"));
         }
         let expected = format!("{}{}", sent.client_nonce, self.nonce);
         if nonce != expected && nonce.strip_prefix(&sent.client_nonce) != Some(expected.as_str()) {
-            return Err(ScramRefusal("wrong nonce"));
+            return Err(ScramRefusal("nonce mismatch"));
         }
         let signed = format!("{}{unproven}", sent.signed);
         let ScramCredential { stored_key, server_key, .. } = &sent.credential;
@@ -265,7 +265,7 @@ impl ScramServer {
         }
         let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(proof, signature)| proof ^ signature).collect();
         if !same_secret(&self.mechanism.hash(&client_key), &stored_key.0) {
-            return Err(ScramRefusal("wrong password, unknown user, or a delegation token that has expired"));
+            return Err(ScramRefusal("wrong password, unknown user, or expired delegation token"));
         }
         let answer = format!("v={}", BASE64.encode(self.mechanism.sign(&server_key.0, signed.as_bytes())));
         Ok(ScramStep::Done { user: sent.user.clone(), answer: answer.into_bytes() })
@@ -301,10 +301,10 @@ impl ScramClient {
         let (nonce, salt) = (field("r=")?, BASE64.decode(field("s=")?).map_err(|_| malformed())?);
         let iterations: i32 = field("i=")?.parse().map_err(|_| malformed())?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
-            return Err("the server's SCRAM nonce does not begin with ours".into());
+            return Err("the server's SCRAM nonce does not extend the client's nonce".into());
         }
         if !(ITERATIONS_MIN..=1_000_000).contains(&iterations) {
-            return Err(format!("the server asks for {iterations} SCRAM iterations"));
+            return Err(format!("the server's SCRAM iteration count {iterations} is out of range"));
         }
         let salted = self.mechanism.salted_password(&self.password.0, &salt, iterations);
         let credential = ScramCredential::new(self.mechanism, &salted, salt, iterations);
@@ -322,7 +322,7 @@ impl ScramClient {
         let signature = answer.strip_prefix(b"v=").and_then(|signature| BASE64.decode(signature).ok());
         match (signature, &self.expected) {
             (Some(signature), Some(expected)) if same_secret(&signature, expected) => Ok(()),
-            _ => Err("the server does not know the SCRAM credential".into()),
+            _ => Err("the server's SCRAM signature is invalid".into()),
         }
     }
 }

@@ -43,12 +43,16 @@ pub fn identity(bytes: &[u8], passwords: &StorePasswords) -> Result<TlsIdentity,
             JksEntry::Key { protected, chain } => Some((protected, chain)),
             JksEntry::Trusted(_) => None,
         });
-        let (protected, chain) = key.ok_or("it has no key")?;
+        let (protected, chain) = key.ok_or("no private key found")?;
         (jks::unprotect(&protected, passwords.of_key())?, chain)
     } else if let Some(text) = pem::text(bytes) {
         return pem_identity(&text, &text, &passwords.key);
     } else {
-        pkcs12::entries(bytes, &passwords.store)?.keys.into_iter().next().ok_or("it has no key with a certificate")?
+        pkcs12::entries(bytes, &passwords.store)?
+            .keys
+            .into_iter()
+            .next()
+            .ok_or("no private key with a certificate found")?
     };
     Ok(TlsIdentity { chain, key: PrivateKeyDer::Pkcs8(key.into()) })
 }
@@ -56,18 +60,18 @@ pub fn identity(bytes: &[u8], passwords: &StorePasswords) -> Result<TlsIdentity,
 /// A key and its certificates in PEM, which may be one text.
 pub fn pem_identity(key: &str, chain: &str, password: &Secret) -> Result<TlsIdentity, String> {
     let chain = pem_certificates(chain)?;
-    let block = pem::blocks(key, "PRIVATE KEY")?.into_iter().next().ok_or("it has no private key")?;
+    let block = pem::blocks(key, "PRIVATE KEY")?.into_iter().next().ok_or("no private key found")?;
     let key = match block.label.as_str() {
         "ENCRYPTED PRIVATE KEY" if password.0.is_empty() => {
-            return Err("its key is encrypted, and there is no ssl.key.password".into());
+            return Err("the private key is encrypted, but ssl.key.password is not set".into());
         }
         "ENCRYPTED PRIVATE KEY" => {
             PKey::private_key_from_pkcs8_passphrase(&block.bytes, for_openssl(password)?.as_bytes())
-                .map_err(|_| "its key cannot be decrypted: wrong password?")?
+                .map_err(|_| "cannot decrypt the private key: wrong password?")?
         }
-        _ => PKey::private_key_from_der(&block.bytes).map_err(|_| "its key is malformed")?,
+        _ => PKey::private_key_from_der(&block.bytes).map_err(|_| "malformed private key")?,
     };
-    let key = key.private_key_to_pkcs8().map_err(|_| "its key is malformed")?;
+    let key = key.private_key_to_pkcs8().map_err(|_| "malformed private key")?;
     Ok(TlsIdentity { chain, key: PrivateKeyDer::Pkcs8(key.into()) })
 }
 
@@ -86,7 +90,7 @@ pub fn certificates(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<Certi
         let entries = pkcs12::entries(bytes, password.unwrap_or(&Secret::default()))?;
         entries.keys.into_iter().filter_map(|(_, chain)| chain.into_iter().next()).chain(entries.trusted).collect()
     };
-    if trusted.is_empty() { Err("it has no certificate".into()) } else { Ok(trusted) }
+    if trusted.is_empty() { Err("no certificate found".into()) } else { Ok(trusted) }
 }
 
 /// The certificates in a text of PEM blocks, which has at least one.
@@ -98,7 +102,7 @@ pub fn pem_certificates(text: &str) -> Result<Vec<CertificateDer<'static>>, Stri
         CertificateDer::from(block.bytes)
     };
     match pem::blocks(text, "CERTIFICATE")? {
-        none if none.is_empty() => Err("it has no certificate in PEM".into()),
+        none if none.is_empty() => Err("no PEM certificate found".into()),
         blocks => Ok(blocks.into_iter().map(certificate).collect()),
     }
 }
@@ -108,7 +112,7 @@ fn for_openssl(password: &Secret) -> Result<&str, String> {
     static OLD_CIPHERS: LazyLock<Option<Provider>> = LazyLock::new(|| Provider::try_load(None, "legacy", true).ok());
     LazyLock::force(&OLD_CIPHERS);
     let text = std::str::from_utf8(&password.0).ok().filter(|text| !text.contains('\0'));
-    text.ok_or_else(|| "its password is not text".into())
+    text.ok_or_else(|| "the password is not valid UTF-8 or contains a NUL character".into())
 }
 
 #[cfg(test)]
@@ -147,7 +151,7 @@ mod tests {
             assert!(why.contains("password"), "{name}: {why}");
         }
         let why = identity(&sample("server.jks"), &passwords("secret", "wrong")).err().unwrap();
-        assert!(why.contains("cannot be decrypted"), "{why}");
+        assert!(why.contains("cannot decrypt"), "{why}");
         assert!(identity(&sample("encrypted.pem"), &passwords("", "")).err().unwrap().contains("ssl.key.password"));
         assert!(identity(&sample("encrypted.pem"), &passwords("", "wrong")).err().unwrap().contains("wrong password"));
     }

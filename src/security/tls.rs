@@ -74,7 +74,10 @@ impl TlsMaterial {
             provider.cipher_suites.retain(|suite| self.cipher_suites.contains(&name(suite)));
             if provider.cipher_suites.is_empty() {
                 let known: Vec<String> = built_in().cipher_suites.iter().map(name).collect();
-                return Err(format!("ssl.cipher.suites names none that is built in; there are {}", known.join(", ")));
+                return Err(format!(
+                    "ssl.cipher.suites has no supported cipher suite; supported: {}",
+                    known.join(", ")
+                ));
             }
         }
         Ok(Arc::new(provider))
@@ -86,11 +89,11 @@ impl TlsMaterial {
         let enabled = known.iter().filter(|(name, _)| self.protocols.iter().any(|protocol| protocol == name));
         let mut versions: Vec<&'static SupportedProtocolVersion> = enabled.map(|(_, version)| *version).collect();
         if versions.is_empty() {
-            return Err("ssl.enabled.protocols names neither TLSv1.2 nor TLSv1.3, and no other is built in".into());
+            return Err("ssl.enabled.protocols must include TLSv1.2 or TLSv1.3; no other version is supported".into());
         }
         versions.retain(|version| provider.cipher_suites.iter().any(|suite| suite.version() == *version));
         match versions.is_empty() {
-            true => Err("ssl.cipher.suites names none that is built in for ssl.enabled.protocols".into()),
+            true => Err("ssl.cipher.suites has no supported cipher suite for ssl.enabled.protocols".into()),
             false => Ok(versions),
         }
     }
@@ -123,7 +126,7 @@ impl TlsMaterial {
     fn server_demanding(&self, demands_certificate: bool) -> Result<ServerConfig, String> {
         let provider = self.provider()?;
         let identity = self.certified(&provider)?.ok_or(
-            "it has no key store: set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
+            "no keystore is set: set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
         )?;
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_protocol_versions(&self.versions(&provider)?).map_err(|why| why.to_string())?;
@@ -217,7 +220,7 @@ impl<T> TlsEnd<T> {
         }
         let Some(now_ms) = between_brokers else { return Ok(()) };
         current.material.trusts(next, now_ms).and_then(|()| next.trusts(&current.material, now_ms)).map_err(|why| {
-            format!("the key store and the trust store, one of them new and one in use, do not fit each other: {why}")
+            format!("the new keystore or truststore is incompatible with the stores currently in use: {why}")
         })
     }
 
@@ -255,9 +258,8 @@ impl TlsServer {
         let chain = material.identity.iter().flat_map(|identity| &identity.chain);
         let mut warnings: Vec<String> = chain.filter_map(|certificate| first_warning(certificate, now_ms)).collect();
         if material.trusted.is_empty() && material.client_certificates != ClientCertificates::None {
-            warnings.push(format!(
-                "listener {name} has no trust store: it admits clients with a certificate of any public authority"
-            ));
+            warnings
+                .push(format!("listener {name} has no truststore: it accepts client certificates from any public CA"));
         }
         warnings
     }
@@ -265,7 +267,7 @@ impl TlsServer {
     /// Encrypts a new connection; and the name of the client, if it shows a certificate. The error is a sentence for
     /// the log.
     pub async fn accept(&self, stream: Box<dyn Duplex>) -> Result<EncryptedConnection, String> {
-        self.accept_unless_probe(stream).await?.ok_or_else(|| "it was closed before a TLS handshake".into())
+        self.accept_unless_probe(stream).await?.ok_or_else(|| "connection closed before the TLS handshake".into())
     }
 
     /// As [`TlsServer::accept`]; `None` for a health check, which closes the connection or sends an empty line.
@@ -278,7 +280,7 @@ impl TlsServer {
         match (stream.read(&mut first).await, first[0]) {
             (Ok(1), HANDSHAKE) => {}
             (Ok(0) | Err(_), _) | (_, b'\r' | b'\n') => return Ok(None),
-            _ => return Err("the client does not speak TLS: it may be set to PLAINTEXT".into()),
+            _ => return Err("the client is not using TLS: it may be configured for PLAINTEXT".into()),
         }
         let in_use = self.0.load_full();
         in_use.accept(Arc::clone(&in_use.config), RecordStream::new(&first, stream)).await.map(Some)
@@ -307,7 +309,7 @@ impl InUse<ServerConfig> {
             Some(certificate) => {
                 let full = distinguished_name(certificate)?;
                 let name = self.material.mapping.name(&full);
-                Some(name.ok_or_else(|| format!("no rule of ssl.principal.mapping.rules fits {full:?}"))?)
+                Some(name.ok_or_else(|| format!("no rule in ssl.principal.mapping.rules matches {full:?}"))?)
             }
         };
         Ok((Box::new(Decrypted(stream)), name))

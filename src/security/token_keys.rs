@@ -69,15 +69,15 @@ impl TokenKeys {
 
     /// Takes the keys of a JWKS document in place of those before; how many there are.
     pub fn replace(&self, document: &[u8]) -> Result<usize, String> {
-        let document: Value = serde_json::from_slice(document).map_err(|why| format!("it is no JSON: {why}"))?;
-        let keys = document["keys"].as_array().ok_or("it has no list of keys")?;
+        let document: Value = serde_json::from_slice(document).map_err(|why| format!("invalid JSON: {why}"))?;
+        let keys = document["keys"].as_array().ok_or("the JWKS has no keys array")?;
         // Keys of other kinds are for other purposes.
         let keys: Vec<TokenKey> = keys.iter().filter_map(key).collect();
         let count = keys.len();
         // A provider that has withdrawn all its keys has withdrawn those before, too.
         self.keys.store(Arc::new(keys));
         if count == 0 {
-            Err("it has no public key of RSA, EC or Ed25519; shared secrets (oct) are not taken".into())
+            Err("the JWKS has no RSA, EC or Ed25519 public key; symmetric keys (oct) are not supported".into())
         } else {
             Ok(count)
         }
@@ -90,14 +90,14 @@ impl TokenKeys {
         let mut candidates = keys.iter().filter(of_id).peekable();
         if candidates.peek().is_none() {
             self.missed.notify_one();
-            return Err(format!("the provider has no key {:?}", id.unwrap_or_default()));
+            return Err(format!("the identity provider has no key with ID {:?}", id.unwrap_or_default()));
         }
         match candidates.any(|key| key.material.has_signed(algorithm, message, signature)) {
             true => Ok(()),
             false => {
                 // The provider may have put another key in its place.
                 self.missed.notify_one();
-                Err(format!("its signature by {algorithm:?} is wrong"))
+                Err(format!("the token's {algorithm:?} signature is invalid"))
             }
         }
     }

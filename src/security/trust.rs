@@ -62,7 +62,7 @@ impl Trust {
     /// Trusts these.
     pub fn of(trusted: &[CertificateDer<'static>]) -> Result<Trust, String> {
         let anchors = trusted.iter().cloned().map(Anchor::new).collect::<Option<_>>();
-        Ok(Trust { anchors: anchors.ok_or("the trust store has a malformed certificate")?, is_of_system: false })
+        Ok(Trust { anchors: anchors.ok_or("the truststore has a malformed certificate")?, is_of_system: false })
     }
 
     /// Trusts the authorities that the operating system has, or `SSL_CERT_FILE` and `SSL_CERT_DIR`.
@@ -85,10 +85,10 @@ impl Trust {
         now_ms: i64,
     ) -> Result<(), CertificateError> {
         if self.anchors.is_empty() {
-            return Err(refused("no trust store is set, and this system has no certificates: install ca-certificates"));
+            return Err(refused("no truststore is set and the system has no CA certificates: install ca-certificates"));
         }
         if issuers.len() >= CHAIN_MAX {
-            return Err(refused("its chain is too long"));
+            return Err(refused("the certificate chain is too long"));
         }
         let shown = [own].into_iter().chain(issuers).map(|der| X509::from_der(der)).collect::<Result<Vec<_>, _>>();
         let shown = shown.map_err(|_| CertificateError::BadEncoding)?;
@@ -98,7 +98,7 @@ impl Trust {
             false => self.path(&shown, role, now_ms)?,
         };
         if path.iter().any(|certificate| key_strength(certificate) == Strength::Broken) {
-            return Err(refused("a key in its chain is too short"));
+            return Err(refused("a key in the certificate chain is too short"));
         }
         let warnings = path.iter().filter_map(|certificate| first_warning(&certificate.to_der().ok()?, now_ms));
         warnings.for_each(|warning| tracing::warn!("{warning}"));
@@ -114,7 +114,7 @@ impl Trust {
         for anchor in self.anchors.iter().filter(is_named) {
             let found = match anchor.may_issue {
                 true => validated(shown, &anchor.certificate).unwrap_or(Err(CertificateError::BadEncoding)),
-                false => Err(refused("its issuer is in the trust store, but is no authority (CA:TRUE, keyCertSign)")),
+                false => Err(refused("the issuer is in the truststore, but is not a CA (CA:TRUE, keyCertSign)")),
             };
             match found.and_then(|path| self.check_issued(&path[..path.len() - 1], role, now_ms).map(|()| path)) {
                 Ok(path) => return Ok(path),
@@ -136,9 +136,9 @@ impl Trust {
                 return Err(CertificateError::Expired);
             }
             match digest_strength(certificate) {
-                Strength::Broken => return Err(refused("a certificate of its chain is signed with MD5 or the like")),
+                Strength::Broken => return Err(refused("a certificate in the chain is signed with MD5 or similar")),
                 Strength::Weak if self.is_of_system && role == OtherSide::Server => {
-                    return Err(refused("a public authority's certificate is signed with SHA-1"));
+                    return Err(refused("a certificate from a public CA is signed with SHA-1"));
                 }
                 Strength::Weak | Strength::Good => {}
             }
@@ -253,7 +253,7 @@ pub fn first_warning(der: &[u8], now_ms: i64) -> Option<String> {
     let name = distinguished_name(der).ok()?;
     let mut warned = WARNED.lock();
     let is_new = warned.len() < WARNED_MAX && warned.insert(openssl::sha::sha256(der));
-    is_new.then(|| format!("the certificate of {name:?} {}: replace it", faults.join(" and ")))
+    is_new.then(|| format!("certificate {name:?} {}: replace it", faults.join(" and ")))
 }
 
 /// A reason for which rustls has no name. It prints that with `Debug`.

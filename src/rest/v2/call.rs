@@ -45,25 +45,25 @@ impl V2Call {
             return Err(WebError::new(415, format!("HTTP 415 Unsupported Media Type: Content-Type must be {PLAIN}")));
         }
         if json_tree_cost(&body) > PARSED_BYTES_MAX {
-            return Err(WebError::new(413, "The request's body has too many values"));
+            return Err(WebError::new(413, "The request body has too many values"));
         }
         compute(&self.request.caller, body.len(), move || parse(&body)).await
     }
 
     /// The partition in the path, if the route has one.
     pub fn partition(&self) -> Result<Option<i32>, WebError> {
-        let refused = |text| WebError::new(40402, format!("Partition {text} not found: a partition is a number."));
+        let refused = |text| WebError::new(40402, format!("Partition {text} not found: expected a number."));
         self.parameters.get(1).map(|text| text.parse().map_err(|_| refused(text))).transpose()
     }
 }
 
 /// The JSON of a body; null if it is blank.
 pub(super) fn parse(body: &[u8]) -> Result<Json, WebError> {
-    let text = str::from_utf8(body).map_err(|why| WebError::new(400, format!("The body is not UTF-8: {why}")))?;
+    let text = str::from_utf8(body).map_err(|why| WebError::new(400, format!("The body is not valid UTF-8: {why}")))?;
     if text.trim_ascii_start().is_empty() {
         return Ok(Json::Null);
     }
-    Json::parse(text).map_err(|why| WebError::new(400, format!("The body cannot be read: {why}")))
+    Json::parse(text).map_err(|why| WebError::new(400, format!("Cannot parse the request body: {why}")))
 }
 
 fn media_types() -> Vec<&'static str> {

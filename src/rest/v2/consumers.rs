@@ -37,7 +37,7 @@ const SETTINGS: &[&str] = &[
 
 pub(super) async fn create(mut call: V2Call) -> V2Answer {
     if call.parameters[0].len() > NAME_BYTES_MAX {
-        return Err(WebError::new(422, format!("The name of the group must not exceed {NAME_BYTES_MAX} bytes")));
+        return Err(WebError::new(422, format!("The group name must not exceed {NAME_BYTES_MAX} bytes")));
     }
     may_consume(&call)?;
     let body = call.body().await?;
@@ -45,7 +45,7 @@ pub(super) async fn create(mut call: V2Call) -> V2Answer {
     let fields = BodyFields::of(&body, SETTINGS)?;
     let name = match fields.text("id")?.or(fields.text("name")?) {
         Some(name) if (1..=NAME_BYTES_MAX).contains(&name.len()) => name.to_owned(),
-        Some(_) => return Err(fields.wrong("name", format_args!("have 1 to {NAME_BYTES_MAX} bytes"))),
+        Some(_) => return Err(fields.wrong("name", format_args!("be 1 to {NAME_BYTES_MAX} bytes long"))),
         None => format!("rest-consumer-{}", call.proxy.env.random_text()),
     };
     let resets = [("latest", ResetPolicy::Latest), ("earliest", ResetPolicy::Earliest), ("none", ResetPolicy::Fail)];
@@ -193,7 +193,8 @@ fn interest_of(body: &Json, automaton_bytes: usize) -> Result<TopicInterest, Web
         (Some(topics), _) => {
             let named = topics.iter().map(|topic| {
                 let name = topic.as_str().ok_or_else(|| fields.wrong("topics", "be a list of strings"))?;
-                check_topic_name(name).map_err(|why| fields.wrong("topics", format_args!("name topics: {why}")))?;
+                check_topic_name(name)
+                    .map_err(|why| fields.wrong("topics", format_args!("contain valid topic names: {why}")))?;
                 Ok(name.to_owned())
             });
             Ok(TopicInterest::Listed(named.collect::<Result<BTreeSet<_>, WebError>>()?))
@@ -202,7 +203,7 @@ fn interest_of(body: &Json, automaton_bytes: usize) -> Result<TopicInterest, Web
             matching_within(pattern, automaton_bytes)
                 .map_err(|why| fields.wrong("topic_pattern", format_args!("be a regular expression: {why}")))
         }
-        (None, Some(_)) => Err(fields.wrong("topic_pattern", format_args!("have 1 to {NAME_BYTES_MAX} bytes"))),
-        (None, None) => Err(fields.wrong("topics", "be given, or topic_pattern")),
+        (None, Some(_)) => Err(fields.wrong("topic_pattern", format_args!("be 1 to {NAME_BYTES_MAX} bytes long"))),
+        (None, None) => Err(fields.wrong("topics", "be specified unless topic_pattern is set")),
     }
 }

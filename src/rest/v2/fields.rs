@@ -53,7 +53,7 @@ impl<'a> BodyFields<'a> {
     }
 
     pub fn number<T: std::str::FromStr>(&self, name: &str) -> Result<Option<T>, WebError> {
-        let wrong = || self.wrong(name, format_args!("be a whole number of {} bits", 8 * size_of::<T>()));
+        let wrong = || self.wrong(name, format_args!("be a {}-bit integer", 8 * size_of::<T>()));
         self.text(name).map_err(|_| wrong())?.map(|text| text.trim().parse().map_err(|_| wrong())).transpose()
     }
 
@@ -78,7 +78,7 @@ impl<'a> BodyFields<'a> {
     /// The fields `topic` and `partition`.
     pub fn partition_name(&self) -> Result<PartitionName, WebError> {
         let topic = self.text("topic")?.unwrap_or_default();
-        check_topic_name(topic).map_err(|why| self.wrong("topic", format_args!("be the name of a topic: {why}")))?;
+        check_topic_name(topic).map_err(|why| self.wrong("topic", format_args!("be a valid topic name: {why}")))?;
         Ok(PartitionName::new(topic, self.natural("partition")?))
     }
 
@@ -105,5 +105,5 @@ impl fmt::Display for FieldPath<'_> {
 pub(super) fn partitions(body: &Json) -> Result<Vec<PartitionName>, WebError> {
     let fields = BodyFields::of(body, &["partitions"])?;
     let listed = fields.objects("partitions", &["topic", "partition"])?;
-    listed.ok_or_else(|| fields.wrong("partitions", "be given"))?.iter().map(BodyFields::partition_name).collect()
+    listed.ok_or_else(|| fields.wrong("partitions", "be specified"))?.iter().map(BodyFields::partition_name).collect()
 }

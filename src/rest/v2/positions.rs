@@ -56,7 +56,7 @@ pub(super) async fn seek(mut call: V2Call) -> V2Answer {
     let (instance, body) = (instance_of(&call)?, call.body().await?);
     let fields = BodyFields::of(&body, &["offsets", "timestamps"])?;
     if body == Json::Null {
-        return Err(fields.wrong("offsets", "be given, or timestamps"));
+        return Err(fields.wrong("offsets", "be specified unless timestamps is set"));
     }
     let mut targets = BTreeMap::new();
     for entry in fields.objects("offsets", OFFSET_FIELDS)?.unwrap_or_default() {
@@ -81,15 +81,16 @@ pub(super) async fn seek_to_end(call: V2Call) -> V2Answer {
 /// As [`kafka_error`], for what a consumer meets.
 pub(super) fn instance_error(error: ClientError) -> WebError {
     match error.code() {
-        ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId => {
-            illegal_state(&format!("the instance is not a current member of its group; read, and try again ({error})"))
-        }
+        ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId => illegal_state(
+            &format!("the instance is not a current member of its group; fetch records and retry ({error})"),
+        ),
         ErrorCode::TopicAuthorizationFailed => {
             WebError::new(40301, format!("Not authorized to access topics: {}", String::from(error)))
         }
-        ErrorCode::MessageTooLarge | ErrorCode::CorruptMessage => {
-            WebError::new(40801, format!("Error deserializing {}. Seek past the record to go on.", String::from(error)))
-        }
+        ErrorCode::MessageTooLarge | ErrorCode::CorruptMessage => WebError::new(
+            40801,
+            format!("Error deserializing {}. Seek past the record to continue.", String::from(error)),
+        ),
         // 40403 would say that the instance is gone.
         ErrorCode::UnknownTopicOrPartition => WebError::new(40402, String::from(error)),
         ErrorCode::GroupIdNotFound => WebError::new(40002, String::from(error)),

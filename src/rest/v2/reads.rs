@@ -53,7 +53,7 @@ struct RecordsBody {
 
 pub(super) async fn read(call: V2Call) -> V2Answer {
     if call.request.method == Method::HEAD {
-        return Err(WebError::new(405, "HTTP 405 Method Not Allowed: a read moves the consumer"));
+        return Err(WebError::new(405, "HTTP 405 Method Not Allowed: fetching advances the consumer's position"));
     }
     let (instance, query) = (instance_of(&call)?, &call.request.query);
     let habits = instance.habits;
@@ -85,7 +85,7 @@ fn content_type(call: &V2Call, format: EmbeddedFormat) -> Result<&'static str, W
             offered.extend(others.map(EmbeddedFormat::media_type));
         }
     }
-    let why = || format!("This consumer instance has the format {}: Accept must be {}", format.name(), offered[0]);
+    let why = || format!("This consumer instance uses format {}: Accept must be {}", format.name(), offered[0]);
     call.request.accepted(&offered).map_err(|_| WebError::new(40601, why()))
 }
 
@@ -231,13 +231,13 @@ async fn prepare<'r>(
             SchemaRef::Guid(guid) => WantedSchema::Guid(guid),
         };
         let found = env.timeout(bounds.deadline - env.now() + SCHEMA_GRACE, call.proxy.registry.find(caller, wanted));
-        let found = found.await.ok_or_else(|| WebError::new(50003, "The schema registry did not answer in time"))?;
+        let found = found.await.ok_or_else(|| WebError::new(50003, "The schema registry request timed out"))?;
         let found = found.map_err(|error| match error.status {
             404 | 422 => rendering::undecodable(record, part, error),
             _ => error,
         })?;
         if found.schema_type != schema_type {
-            let why = format!("its schema is {}, not {}", found.schema_type.name(), schema_type.name());
+            let why = format!("the schema type is {}, not {}", found.schema_type.name(), schema_type.name());
             return Err(rendering::undecodable(record, part, why));
         }
         schemas.insert(key, found);

@@ -84,7 +84,10 @@ pub(super) fn schema_key(schema: &SchemaRef) -> (Option<i32>, [u8; 16]) {
 
 pub(super) fn undecodable(record: &ConsumedRecord, part: &str, why: impl fmt::Display) -> WebError {
     let place = format!("partition {} at offset {}", record.source, record.offset);
-    WebError::new(40801, format!("Error deserializing the {part} for {place}: {why}. Seek past the record to go on."))
+    WebError::new(
+        40801,
+        format!("Error deserializing the {part} for {place}: {why}. Seek past the record to continue."),
+    )
 }
 
 fn data<'a>(record: &'a ConsumedRecord, part: &str) -> Option<&'a [u8]> {

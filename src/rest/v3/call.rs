@@ -120,7 +120,7 @@ impl ClusterCall {
 
 /// The JSON value in a body, or in one record of a stream.
 pub(super) fn parse(text: &[u8]) -> Result<Json, WebError> {
-    let text = std::str::from_utf8(text).map_err(|why| bad_request(format!("the JSON is not UTF-8: {why}")))?;
+    let text = std::str::from_utf8(text).map_err(|why| bad_request(format!("the JSON is not valid UTF-8: {why}")))?;
     Json::parse(text).map_err(bad_request)
 }
 

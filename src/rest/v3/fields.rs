@@ -69,7 +69,7 @@ impl ObjectFields {
     }
 
     pub fn number<T: TryFrom<i64>>(&mut self, name: &str) -> FieldOutcome<T> {
-        let rule = format_args!("must be a whole number of {} bits", 8 * size_of::<T>());
+        let rule = format_args!("must be a {}-bit integer", 8 * size_of::<T>());
         self.read(name, rule, |value| whole_number(&value))
     }
 

@@ -81,7 +81,7 @@ impl RecordInput {
             let key = header.required("name", ObjectFields::text)?.into();
             headers.push(Header { key, value: header.read("value", "must be a base64 string", |it| base64(&it))? });
         }
-        let rule = "must be a time from 1970 to 9999 such as 2026-02-05T19:14:42Z (RFC 3339)";
+        let rule = "must be an RFC 3339 timestamp between 1970 and 9999, such as 2026-02-05T19:14:42Z";
         let timestamp_ms = fields.read("timestamp", rule, |value| match value {
             Json::String(text) | Json::Number(text) => parse_timestamp(&text),
             _ => None,
@@ -161,8 +161,8 @@ fn schema(schema_type: Option<SchemaType>, fields: &mut ObjectFields) -> Result<
         (Some(schema_type), Some(text), None, None) => Ok(SchemaSource::Text(schema_type, text)),
         (None, None, Some(id), None) => Ok(SchemaSource::Id(id)),
         (None, None, None, version) => Ok(SchemaSource::Version(version.filter(|version| *version != -1))),
-        (Some(_), None, _, _) => Err(fields.invalid("type", "needs schema: leave it out to use a registered schema")),
-        (None, Some(_), None, None) => Err(fields.invalid("schema", "needs type")),
+        (Some(_), None, _, _) => Err(fields.invalid("type", "requires schema; omit type to use a registered schema")),
+        (None, Some(_), None, None) => Err(fields.invalid("schema", "requires type")),
         (_, _, Some(_), _) => Err(fields.invalid("schema_id", "cannot be used with schema_version or schema")),
         (_, Some(_), None, Some(_)) => Err(fields.invalid("schema_version", "cannot be used with schema")),
     }

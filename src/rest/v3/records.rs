@@ -142,9 +142,9 @@ impl ProduceTarget {
                 registry.record_name_of(&found).await?
             }
             SchemaSource::Text(schema_type, text) => registry.record_name(&self.caller, *schema_type, text).await?,
-            SchemaSource::Version(_) => return Err(bad_request("subject_name_strategy needs schema_id or schema")),
+            SchemaSource::Version(_) => return Err(bad_request("subject_name_strategy requires schema_id or schema")),
         };
-        name.ok_or_else(|| bad_request("subject_name_strategy needs a schema that has a name"))
+        name.ok_or_else(|| bad_request("subject_name_strategy requires a named schema"))
     }
 
     fn receipt(&self, stored: StoredRecord, [key, value]: [Option<PartReceipt>; 2]) -> RecordReceipt<'_> {
@@ -192,7 +192,8 @@ fn encode_part(
             let of_part = |error: &WebError| WebError { message: format!("{} ({name})", error.message), ..*error };
             let found = schemas[&choice].as_ref().map_err(of_part)?;
             let bytes = worker.expect("a schema has a worker").encode(found, &data);
-            let bytes = bytes.map_err(|why| bad_request(format_args!("{name}.data does not fit its schema: {why}")))?;
+            let bytes =
+                bytes.map_err(|why| bad_request(format_args!("{name}.data does not match its schema: {why}")))?;
             let schema =
                 SchemaReceipt { subject: found.subject.clone(), schema_id: found.id, schema_version: found.version };
             // Null must fit the schema, and is stored as null all the same, so that it can be a tombstone.

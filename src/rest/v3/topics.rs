@@ -87,7 +87,7 @@ fn plan(fields: &mut ObjectFields) -> Result<TopicPlan, WebError> {
     let invalid = |why| WebError::new(42206, format!("Payload error. Invalid topic name. topic_name: {why}"));
     check_topic_name(&name).map_err(invalid)?;
     let (partitions, replicas) = (fields.number("partitions_count")?, fields.number("replication_factor")?);
-    let rule = "must give each partition, from 0 on and without a gap, an array of broker ids";
+    let rule = "must assign an array of broker IDs to each partition, numbered consecutively from 0";
     let assignment = fields.read("replicas_assignments", rule, assignment)?.unwrap_or_default();
     let mut settings = Vec::new();
     for mut config in fields.objects("configs", &["name", "value"])?.unwrap_or_default() {

@@ -45,7 +45,7 @@ impl<'a> AvroDecoder<'a> {
     /// `depth` counts the arrays and objects around the value.
     fn value(&mut self, id: AvroId, depth: usize) -> Result<(), SchemaError> {
         if depth >= Json::DEPTH_MAX {
-            return Err(SchemaError(format!("the record is {} levels deep or more", Json::DEPTH_MAX)));
+            return Err(SchemaError(format!("the record is nested {} or more levels deep", Json::DEPTH_MAX)));
         }
         let types = self.types;
         match &types[id].kind {
@@ -126,7 +126,7 @@ impl<'a> AvroDecoder<'a> {
     fn pay(&mut self) -> Result<(), SchemaError> {
         let text_bytes = self.out.len() - self.start;
         if text_bytes > self.text_bytes_max {
-            return Err(SchemaError(format!("as JSON, the record has more than {} bytes", self.text_bytes_max)));
+            return Err(SchemaError(format!("the record exceeds {} bytes as JSON", self.text_bytes_max)));
         }
         let unpaid = text_bytes - std::mem::replace(&mut self.paid_bytes, text_bytes);
         self.budget.spend_text(unpaid)
@@ -154,12 +154,12 @@ impl<'a> AvroDecoder<'a> {
     fn choice<T>(&mut self, among: &'a [T], what: &str) -> Result<&'a T, SchemaError> {
         let at = self.long()?;
         let chosen = usize::try_from(at).ok().and_then(|at| among.get(at));
-        chosen.ok_or_else(|| SchemaError(format!("there is no {what} {at} among {}", among.len())))
+        chosen.ok_or_else(|| SchemaError(format!("{what} index {at} is out of range (count: {})", among.len())))
     }
 
     fn length(&mut self) -> Result<usize, SchemaError> {
         let length = self.long()?;
-        usize::try_from(length).map_err(|_| SchemaError(format!("the length {length} is negative")))
+        usize::try_from(length).map_err(|_| SchemaError(format!("negative length {length}")))
     }
 
     fn long(&mut self) -> Result<i64, SchemaError> {
@@ -171,7 +171,7 @@ impl<'a> AvroDecoder<'a> {
                 return Ok((zigzag >> 1) as i64 ^ -((zigzag & 1) as i64));
             }
         }
-        Err(SchemaError("a number has more than 10 bytes".into()))
+        Err(SchemaError("a varint is longer than 10 bytes".into()))
     }
 
     fn array<const N: usize>(&mut self) -> Result<[u8; N], SchemaError> {
@@ -180,6 +180,6 @@ impl<'a> AvroDecoder<'a> {
     }
 
     fn take(&mut self, length: usize) -> Result<&'a [u8], SchemaError> {
-        self.rest.split_off(..length).ok_or_else(|| SchemaError("the record ends before its schema does".into()))
+        self.rest.split_off(..length).ok_or_else(|| SchemaError("unexpected end of record".into()))
     }
 }

@@ -89,7 +89,7 @@ impl AvroEncoder<'_> {
         let labels = || branches.iter().map(|&id| types[id].label());
         let refusal = |cause: &str| {
             let labels = Vec::from_iter(labels().take(20).map(clipped)).join(", ");
-            SchemaError(format!("{cause}: a union is null or {{\"branch\": value}}, and this one has {labels}"))
+            SchemaError(format!("{cause}: a union value is null or {{\"branch\": value}}; the branches are {labels}"))
         };
         let (label, inner) = match (value, value.as_object()) {
             (Json::Null, _) => ("null", value),

@@ -31,7 +31,7 @@ pub(super) fn parse(
 ) -> Result<AvroTypes, SchemaError> {
     let mut parser = AvroParser { types: AvroTypes::default(), open: Vec::new(), is_new: false, budget };
     for Referenced { name, text } in references {
-        let root = parser.text(text).map_err(|error| SchemaError(format!("in the reference {name}: {error}")))?;
+        let root = parser.text(text).map_err(|error| SchemaError(format!("in reference {name}: {error}")))?;
         parser.types.referenced.push(root);
     }
     // References may form a cycle, so only now must all their names be known.
@@ -222,7 +222,9 @@ impl AvroParser<'_> {
             symbols.push(symbol.to_owned());
         }
         match text_of(json, "default") {
-            Some(symbol) if !places.contains_key(symbol) => Err(refusal("The enum's default is no symbol", symbol)),
+            Some(symbol) if !places.contains_key(symbol) => {
+                Err(refusal("The enum default is not one of its symbols", symbol))
+            }
             default => Ok(AvroKind::Enum(AvroEnum { symbols, places, default: default.map(str::to_owned) }.into())),
         }
     }
@@ -263,7 +265,7 @@ impl AvroParser<'_> {
             None => return Ok(()),
         };
         let (name, whole) = (clipped(name), clipped(whole));
-        Err(SchemaError(format!("{cause}: {name} (in {role} \"{whole}\"; a name is [A-Za-z_][A-Za-z0-9_]*)")))
+        Err(SchemaError(format!("{cause}: {name} (in {role} \"{whole}\"; names must match [A-Za-z_][A-Za-z0-9_]*)")))
     }
 
     fn add(&mut self, node: AvroNode) -> AvroId {

@@ -110,7 +110,7 @@ fn a_stored_text_means_the_same_types() {
     assert!(print(&parse(&text), false).contains("'size':1},'a.R']"));
     let early = named("a.S", "{'name':'f','type':'R'}");
     let text = format!("[{{'type':'map','values':'a.R'}},{bare},{early},{}]", named("a.R", ""));
-    assert_eq!(print(&parse(&text), false), "R needs a namespace, to be told from a.R");
+    assert_eq!(print(&parse(&text), false), "R is ambiguous with a.R: give it a namespace");
 }
 
 #[test]
@@ -148,7 +148,7 @@ fn referenced_types_are_named_unless_resolved() {
     let odd = "[{'type':'fixed','name':'F','size':1,'z':1e999,'a':0}]";
     let repeated = print(&parse_with("'F'", &[odd], Strictness::New).unwrap(), true);
     assert!(parse_with(&repeated, &[odd], Strictness::New).is_ok());
-    check_refusal(parse_with("'int'", &["{"], Strictness::New), "in the reference other: invalid JSON");
+    check_refusal(parse_with("'int'", &["{"], Strictness::New), "in reference other: invalid JSON");
 }
 
 #[test]
@@ -190,7 +190,7 @@ fn what_cannot_be_understood_is_refused() {
         ("['int',['long']]".into(), "Nested union"),
         ("['int',{'type':'int','a':1}]".into(), "Duplicate in union: int"),
         ("{'type':'fixed','name':'F','size':-1}".into(), "Invalid or no size"),
-        ("{'type':'enum','name':'E','symbols':['A'],'default':'B'}".into(), "default is no symbol: B"),
+        ("{'type':'enum','name':'E','symbols':['A'],'default':'B'}".into(), "default is not one of its symbols: B"),
         (named("int", ""), "named after primitives"),
         (named("R", "{'name':'f','type':'int'},{'name':'f','type':'int'}"), "Duplicate field in record R: f"),
         (record(&named("R", "")), "Can't redefine: R"),
@@ -305,7 +305,7 @@ fn long_chains_are_followed_or_refused() {
             assert!(print(&backwards, false).contains("levels"));
         }
         let backwards = parse(&format!("[{}]", Vec::from_iter(chain(300, "int").into_iter().rev()).join(",")));
-        assert!(print(&backwards, false).starts_with("with each type at its first use"));
+        assert!(print(&backwards, false).starts_with("after inlining each type at its first use"));
         check_refusal(parse_with(&record("'R','default':{}"), &[], Strictness::New), "levels deep");
     });
 }
@@ -364,7 +364,7 @@ fn values_must_fit() {
     assert_eq!(encode(&two, "{'b':{'int':2e0},'old':1,'more':0}").unwrap(), b"\x02\x02\x04");
     check_refusal(encode(&two, "{'a':1}"), "Expected field name not found: b");
     check_refusal(encode(&two, "{'a':1,'more':0,'b':null}"), "Unknown field more");
-    check_refusal(encode(&two, "{'a':1,'b':2}"), "at /b: Expected start-union. Got 2: a union is null or");
+    check_refusal(encode(&two, "{'a':1,'b':2}"), "at /b: Expected start-union. Got 2: a union value is null or");
     check_refusal(encode(&two, "{'a':1,'b':{'long':2}}"), "Unknown union branch long");
     check_refusal(encode(&two, "{'a':1,'b':{'int':2147483648}}"), "at /b/int: Expected int");
     check_refusal(encode(&two, "null"), "Expected R. Got null");
@@ -378,13 +378,13 @@ fn values_must_fit() {
 fn hostile_payloads_are_refused() {
     on_large_stack(|| {
         let huge = b"\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01";
-        check_refusal(decode("{'type':'array','items':'null'}", huge), "as JSON, the record has more than");
-        check_refusal(decode("'string'", huge), "at byte 10: the record ends before its schema does");
+        check_refusal(decode("{'type':'array','items':'null'}", huge), "bytes as JSON");
+        check_refusal(decode("'string'", huge), "at byte 10: unexpected end of record");
         check_refusal(decode("'string'", b"\x01"), "negative");
         check_refusal(decode("'int'", huge), "too large for an int");
-        check_refusal(decode("'long'", &[0x80; 11]), "more than 10 bytes");
-        check_refusal(decode("['null']", b"\x02"), "no branch 1 among 1");
-        check_refusal(decode(&record("'R'"), b""), "1000 levels deep");
-        check_refusal(decode(&record("['null','R']"), &[2; 100_000]), "1000 levels deep");
+        check_refusal(decode("'long'", &[0x80; 11]), "longer than 10 bytes");
+        check_refusal(decode("['null']", b"\x02"), "branch index 1 is out of range (count: 1)");
+        check_refusal(decode(&record("'R'"), b""), "1000 or more levels deep");
+        check_refusal(decode(&record("['null','R']"), &[2; 100_000]), "1000 or more levels deep");
     });
 }

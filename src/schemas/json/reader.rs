@@ -13,7 +13,7 @@ pub(super) fn read(text: &str, has_comments: bool) -> Result<Json, SchemaError> 
     let value = reader.value(0)?;
     match reader.next_token()? {
         None => Ok(value),
-        Some(_) => Err(reader.expected("the end of the text")),
+        Some(_) => Err(reader.expected("end of input")),
     }
 }
 
@@ -34,7 +34,7 @@ impl JsonReader<'_> {
         match self.next_token()? {
             _ if self.values > Json::VALUES_MAX => Err(self.beyond(Json::VALUES_MAX, "values")),
             Some(b'[' | b'{') if depth == Json::DEPTH_MAX => {
-                Err(self.beyond(Json::DEPTH_MAX, "levels of arrays and objects inside each other"))
+                Err(self.beyond(Json::DEPTH_MAX, "levels of nested arrays and objects"))
             }
             Some(b'[') => self.array(depth + 1),
             Some(b'{') => self.object(depth + 1),
@@ -170,7 +170,7 @@ impl JsonReader<'_> {
                 }
                 [b'/', b'*', ..] if self.has_comments => {
                     let length = self.text[self.at + 2..].find("*/");
-                    self.at += 4 + length.ok_or_else(|| self.error("the comment has no end"))?;
+                    self.at += 4 + length.ok_or_else(|| self.error("unterminated comment"))?;
                 }
                 rest => return Ok(rest.first().copied()),
             }
@@ -192,7 +192,7 @@ impl JsonReader<'_> {
     fn expected(&self, what: &str) -> SchemaError {
         match self.text[self.at..].chars().next() {
             Some(found) => self.error(&format!("expected {what}, found {found:?}")),
-            None => self.error(&format!("expected {what}, but the text ends")),
+            None => self.error(&format!("expected {what}, found end of input")),
         }
     }
 

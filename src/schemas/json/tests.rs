@@ -28,17 +28,17 @@ fn errors_name_the_place() {
     check("[1,]", "expected a value, found ']'");
     check("{\"a\":1,}", "expected a key in double quotes, found '}'");
     check("[01]", "expected ',' or ']', found '1'");
-    check("1.", "expected a digit, but the text ends");
+    check("1.", "expected a digit, found end of input");
     check("\"a\nb\"", "found '\\n'");
     check("\"\\u12é\"", "found 'u'");
-    check("1 /**/", "expected the end of the text, found '/'");
+    check("1 /**/", "expected end of input, found '/'");
     check(&"1".repeat(1001), "more than 1000 characters in a number");
 }
 
 #[test]
 fn comments_are_white_space_on_request() {
     assert_eq!(Json::parse_commented("/*é*/[1, // a\r2 /***/]//"), Json::parse("[1,2]"));
-    assert!(Json::parse_commented("1 /*/").unwrap_err().0.ends_with("the comment has no end"));
+    assert!(Json::parse_commented("1 /*/").unwrap_err().0.ends_with("unterminated comment"));
 }
 
 #[test]
@@ -51,7 +51,7 @@ fn the_deepest_value_fits_on_an_ordinary_stack() {
             copy.sort_keys();
             assert!(copy == value && value.to_serde().is_ok());
             assert_eq!(value.to_string(), nested(Json::DEPTH_MAX));
-            check(&nested(Json::DEPTH_MAX + 1), "more than 1000 levels of arrays and objects inside each other");
+            check(&nested(Json::DEPTH_MAX + 1), "more than 1000 levels of nested arrays and objects");
         }
     };
     std::thread::Builder::new().stack_size(3 << 19).spawn(work).unwrap().join().unwrap();

@@ -30,14 +30,16 @@ impl JsonCodec {
     }
 
     pub(crate) fn encode(&self, value: &Json, out: &mut Vec<u8>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
-        let unfit = |why| SchemaError(format!("records cannot be validated by this schema: {why}"));
+        let unfit = |why| SchemaError(format!("this schema cannot be used to validate records: {why}"));
         let (validator, chain_max) = self.validator.as_ref().map_err(unfit)?;
         let mut text = String::new();
         value.write(&mut text);
         budget.spend(1 + text.len() / 8)?;
         if (depth(value) + 1) * chain_max > WorkBudget::DEPTH_MAX {
             let most = WorkBudget::DEPTH_MAX;
-            return Err(SchemaError(format!("on this value, references may lead more than {most} levels deep")));
+            return Err(SchemaError(format!(
+                "validating this value may follow references more than {most} levels deep"
+            )));
         }
         let value = value.to_serde()?;
         metered(budget, || validator.validate(&value).map_err(|error| described(&error)))??;
@@ -53,7 +55,8 @@ impl JsonCodec {
         budget: &mut WorkBudget,
     ) -> Result<(), SchemaError> {
         budget.spend(1 + payload.len() / 8)?;
-        let text = str::from_utf8(payload).map_err(|why| SchemaError(format!("the record is not UTF-8: {why}")))?;
+        let text =
+            str::from_utf8(payload).map_err(|why| SchemaError(format!("the record is not valid UTF-8: {why}")))?;
         Json::parse(text)?.write(out);
         Ok(())
     }
@@ -62,7 +65,7 @@ impl JsonCodec {
 fn compile(schema: FlatJsonSchema) -> Result<(Validator, usize), SchemaError> {
     let FlatJsonSchema { document, probes, chain_max } = schema;
     if chain_max > WorkBudget::DEPTH_MAX {
-        return Err(SchemaError(format!("references lead more than {} levels deep", WorkBudget::DEPTH_MAX)));
+        return Err(SchemaError(format!("references are nested more than {} levels deep", WorkBudget::DEPTH_MAX)));
     }
     let patterns = PatternOptions::fancy_regex()
         .syntax(PatternSyntax::Engine)

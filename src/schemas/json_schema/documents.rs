@@ -274,7 +274,7 @@ pub(super) fn parse_references(
 ) -> Result<Vec<(String, Json)>, SchemaError> {
     let parse = |(name, text): &(String, String)| match parse_counted(text, budget) {
         Ok(json) => Ok((name.clone(), json)),
-        Err(why) => Err(SchemaError(format!("in the reference {name}: {why}"))),
+        Err(why) => Err(SchemaError(format!("in reference {name}: {why}"))),
     };
     references.iter().map(parse).collect()
 }

@@ -189,14 +189,14 @@ impl<'a> JsonFlattener<'a, '_> {
                 let links = self.children(place, members, true)?;
                 let test = if links.is_empty() { false.into() } else { object([(keyword, links.into())]) };
                 let refusal = self.probe(JsonProbe::Refusal(match keyword {
-                    "anyOf" => "the value fits no schema of anyOf",
-                    _ => "the value fits no schema of oneOf, or more than one",
+                    "anyOf" => "the value matches no anyOf schema",
+                    _ => "the value does not match exactly one oneOf schema",
                 }));
                 self.definition.all_of.push(object([("if", test), ("else", refusal)]));
             }
             ("not", _) => {
                 let test = object([("not", self.child(place, json, true)?)]);
-                let refusal = self.probe(JsonProbe::Refusal("the value fits the schema of not"));
+                let refusal = self.probe(JsonProbe::Refusal("the value matches a schema forbidden by \"not\""));
                 self.definition.all_of.push(object([("if", test), ("else", refusal)]));
             }
             ("if" | "then" | "else", _) if place.draft >= JsonDraft::V7 && place.get("if").is_some() => {

@@ -198,7 +198,7 @@ impl<'a> JsonLoader<'a, '_> {
         let Some(reference) = self.read(place, keyword, "a string", Json::as_str)? else { return Ok(None) };
         let Some(target) = self.documents.resolve(place, reference, self.budget)? else {
             let name = clipped(reference);
-            self.refuse(&format!("{keyword} \"{name}\" is not in the schema or its references; nothing is fetched"))?;
+            self.refuse(&format!("{keyword} \"{name}\" is not in the schema or its references; URLs are not fetched"))?;
             return Ok(Some(JsonKind::Unresolved(reference.to_owned())));
         };
         let index = *self.targets_by_address.entry(target.address()).or_insert(self.targets.len());
@@ -249,7 +249,8 @@ impl<'a> JsonLoader<'a, '_> {
         kinds: &mut Vec<JsonKind>,
     ) -> JsonLoad<()> {
         let one_or_more = |json: &Json| json.as_str().map(|name| [name.to_owned()].into()).or_else(|| names(json));
-        let named: Option<BTreeSet<String>> = self.read(place, "type", "a string or an array of them", one_or_more)?;
+        let named: Option<BTreeSet<String>> =
+            self.read(place, "type", "a string or an array of strings", one_or_more)?;
         let mut typed = Vec::new();
         for name in named.iter().flatten() {
             typed.extend(self.kind_of_type(place, name)?);
@@ -283,7 +284,7 @@ impl<'a> JsonLoader<'a, '_> {
             "number" | "integer" => self.number(place, name == "integer")?,
             "array" => JsonKind::Array(self.array(place)?.into()),
             "object" => JsonKind::Object(self.object(place)?.into()),
-            _ => return self.refuse(&format!("there is no type \"{}\"", clipped(name))).map(|()| None),
+            _ => return self.refuse(&format!("unknown type \"{}\"", clipped(name))).map(|()| None),
         }))
     }
 
@@ -357,7 +358,7 @@ impl<'a> JsonLoader<'a, '_> {
             for (name, json) in self.read(place, keyword, "an object", Json::as_object)?.unwrap_or_default() {
                 self.budget.spend(16)?;
                 match (names(json), *keyword) {
-                    (None, "dependentRequired") => self.refuse("dependentRequired must hold arrays of strings")?,
+                    (None, "dependentRequired") => self.refuse("dependentRequired must contain arrays of strings")?,
                     (None, _) | (_, "dependentSchemas") => {
                         shape.dependent_schemas.insert(name.clone(), self.child(place, &[keyword, name], json)?);
                     }
@@ -398,7 +399,7 @@ impl<'a> JsonLoader<'a, '_> {
         self.budget.spend(pattern.len())?;
         match pattern_syntax::translate(pattern) {
             Ok(_) => Ok(()),
-            Err(why) => self.refuse(&format!("the pattern \"{}\" is broken: {why}", clipped(pattern))),
+            Err(why) => self.refuse(&format!("invalid pattern \"{}\": {why}", clipped(pattern))),
         }
     }
 

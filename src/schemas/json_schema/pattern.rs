@@ -53,7 +53,7 @@ impl SchemaPattern {
                 return Ok(is_found);
             }
         }
-        Err(cannot_run(&self.shown, "it backtracks too often"))
+        Err(cannot_run(&self.shown, "backtracking limit exceeded"))
     }
 
     fn engine(&self, attempt: usize) -> Result<&Regex, SchemaError> {
@@ -68,5 +68,5 @@ impl SchemaPattern {
 }
 
 fn cannot_run(pattern: &str, why: &str) -> SchemaError {
-    SchemaError(format!("the pattern \"{pattern}\" cannot be run: {why}"))
+    SchemaError(format!("cannot evaluate pattern \"{pattern}\": {why}"))
 }

@@ -59,7 +59,7 @@ pub(super) fn translate(pattern: &str) -> Result<TranslatedPattern, &'static str
     let mut reader =
         PatternReader { left: &pattern, out: String::new(), depth: 0, groups: 0, groups_by_name, is_spaced: false };
     let size = reader.alternatives()?;
-    if reader.left.is_empty() { Ok(TranslatedPattern { text: reader.out, size }) } else { Err("a ) closes no group") }
+    if reader.left.is_empty() { Ok(TranslatedPattern { text: reader.out, size }) } else { Err("unmatched ')'") }
 }
 
 /// Replaces what is between `\Q` and `\E` by escapes.
@@ -152,7 +152,7 @@ impl<'a> PatternReader<'a> {
             '(' => return self.nested(Self::group),
             '[' => return self.nested(Self::class),
             '\\' => return self.escaped_atom(),
-            '*' | '+' | '?' => return Err("a *, + or ? has nothing to repeat"),
+            '*' | '+' | '?' => return Err("nothing to repeat before *, + or ?"),
             special @ ('.' | '^' | '$') => self.out.push(special),
             letter => write_code(letter.into(), &mut self.out),
         }
@@ -167,10 +167,10 @@ impl<'a> PatternReader<'a> {
         } else if self.take("*") || self.take("+") {
             (1, None)
         } else if self.take("{") {
-            let least = self.number(10, usize::MAX).ok_or("a { is followed by no count")? as usize;
+            let least = self.number(10, usize::MAX).ok_or("missing repetition count after '{'")? as usize;
             let most = if self.take(",") { self.number(10, usize::MAX).map(|most| most as usize) } else { Some(least) };
             if !self.take("}") || most.is_some_and(|most| most < least) {
-                return Err("a count in braces is not closed, or its range is empty");
+                return Err("unclosed or invalid repetition range");
             }
             (least, most)
         } else {
@@ -190,8 +190,8 @@ impl<'a> PatternReader<'a> {
         } else if self.take("?<") {
             let name = self.until('>').filter(|name| name.starts_with(|first: char| first.is_ascii_alphabetic()));
             self.groups += 1;
-            if self.groups_by_name.insert(name.ok_or("a group has no proper name")?, self.groups).is_some() {
-                return Err("two groups have one name");
+            if self.groups_by_name.insert(name.ok_or("invalid group name")?, self.groups).is_some() {
+                return Err("duplicate group name");
             }
             self.out.push('(');
         } else if self.take("?") {
@@ -206,7 +206,7 @@ impl<'a> PatternReader<'a> {
                 return Ok(size);
             }
             if !self.take(":") {
-                return Err("(? is followed by no known flag or kind of group");
+                return Err("unknown flag or group type after '(?'");
             }
             self.out.extend(["(?", flags, ":"]);
         } else {
@@ -215,7 +215,7 @@ impl<'a> PatternReader<'a> {
         }
         size = size.and(self.alternatives()?);
         self.out.push(')');
-        if self.take(")") { Ok(size) } else { Err("a group is not closed") }
+        if self.take(")") { Ok(size) } else { Err("unclosed group") }
     }
 
     /// What follows `[`.
@@ -252,7 +252,7 @@ impl<'a> PatternReader<'a> {
         if !self.left.starts_with("-]") && !self.left.starts_with("-[") && self.take("-") {
             high = match self.class_member()? {
                 PatternEscape::Code(high) if high >= low => high,
-                _ => return Err("a range in brackets does not ascend"),
+                _ => return Err("invalid character range"),
             };
         }
         let is_surrogate = |code| char::from_u32(code).is_none();
@@ -267,7 +267,7 @@ impl<'a> PatternReader<'a> {
     }
 
     fn class_member(&mut self) -> Result<PatternEscape, &'static str> {
-        match self.next().map_err(|_| "a [ is not closed")? {
+        match self.next().map_err(|_| "unclosed character class")? {
             '\\' => self.escape(),
             letter => Ok(PatternEscape::Code(letter.into())),
         }
@@ -280,7 +280,9 @@ impl<'a> PatternReader<'a> {
             return Ok(if matches!(special, "A" | "z") { PatternSize::single(1) } else { PatternSize::special(0) });
         }
         let group = if self.take("k<") {
-            self.until('>').and_then(|name| self.groups_by_name.get(name).copied()).ok_or(r"\k names no group")?
+            self.until('>')
+                .and_then(|name| self.groups_by_name.get(name).copied())
+                .ok_or(r"\k refers to an unknown group")?
         } else if self.left.starts_with(|digit| matches!(digit, '1'..='9')) {
             let has_two =
                 self.left.get(..2).and_then(|digits| digits.parse().ok()).is_some_and(|n: usize| n <= self.groups);
@@ -328,7 +330,7 @@ impl<'a> PatternReader<'a> {
             _ if letter.is_ascii_alphanumeric() => None,
             _ => Some(letter.into()),
         };
-        code.map(PatternEscape::Code).ok_or("a backslash is followed by no known escape")
+        code.map(PatternEscape::Code).ok_or("invalid escape sequence")
     }
 
     /// The code point of a surrogate pair, if `unit` begins one and its other half follows.
@@ -353,7 +355,7 @@ impl<'a> PatternReader<'a> {
         let is_category = name.len() <= 2 && name.starts_with(['C', 'L', 'M', 'N', 'P', 'S', 'Z']);
         let is_other = name.contains('=') || ["Is", "In", "java", "all"].iter().any(|start| name.starts_with(start));
         if !(is_category || is_other) || name.contains(|c: char| !c.is_ascii_alphanumeric() && !"_-= ".contains(c)) {
-            return Err(r"\p is followed by no known class");
+            return Err(r"unknown character class after \p");
         }
         Ok((format!("\\p{{{}}}", name.strip_prefix("Is").unwrap_or(name)), 500))
     }
@@ -363,7 +365,7 @@ impl<'a> PatternReader<'a> {
         read: fn(&mut Self) -> Result<PatternSize, &'static str>,
     ) -> Result<PatternSize, &'static str> {
         if self.depth == DEPTH_MAX {
-            return Err("groups or brackets are nested too deeply");
+            return Err("groups or character classes are nested too deeply");
         }
         self.depth += 1;
         let size = read(self);
@@ -404,7 +406,7 @@ impl<'a> PatternReader<'a> {
     }
 
     fn next(&mut self) -> Result<char, &'static str> {
-        self.run(|_| true, 1).chars().next().ok_or("it ends too early")
+        self.run(|_| true, 1).chars().next().ok_or("unexpected end of pattern")
     }
 
     fn take(&mut self, prefix: &str) -> bool {

@@ -56,11 +56,11 @@ impl<'i> Keyword<'i> for JsonProbe {
     fn validate(&self, value: &'i Value) -> Result<(), ValidationError<'i>> {
         match self {
             _ if self.is_valid(value) => Ok(()),
-            JsonProbe::Toll(_) => Err(ValidationError::custom("the budget is used up")),
+            JsonProbe::Toll(_) => Err(ValidationError::custom("the work limit was exceeded")),
             JsonProbe::Pattern(pattern) => {
                 Err(ValidationError::custom(format!("the value does not match \"{}\"", pattern.shown)))
             }
-            JsonProbe::Unique => Err(ValidationError::custom("the array has an item twice")),
+            JsonProbe::Unique => Err(ValidationError::custom("the array has duplicate items")),
             JsonProbe::Refusal(message) => Err(ValidationError::custom(*message)),
         }
     }

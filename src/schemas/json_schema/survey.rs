@@ -69,6 +69,6 @@ fn reaches(outlines: &[JsonOutline]) -> Result<Vec<JsonReach>, SchemaError> {
     }
     match waiting.iter().all(|count| *count == 0) {
         true => Ok(reaches),
-        false => Err(SchemaError("a $ref leads back to itself without going into a property or an item".into())),
+        false => Err(SchemaError("a $ref refers back to itself without descending into a property or item".into())),
     }
 }

@@ -97,7 +97,7 @@ impl DescriptorReader<'_> {
                 return Ok(());
             };
             let oneof = usize::try_from(at).ok().and_then(|at| oneofs.get_mut(at));
-            let oneof = oneof.ok_or_else(|| SchemaError(format!("the oneof of {} does not exist", field.name)))?;
+            let oneof = oneof.ok_or_else(|| SchemaError(format!("field {} refers to an unknown oneof", field.name)))?;
             oneof.fields.push(ProtoField { label: None, ..field });
             Ok(())
         })?;
@@ -131,7 +131,8 @@ impl DescriptorReader<'_> {
         let mut options = self.options(wire, 8, "FieldOptions")?;
         if let Some(default) = wire.bytes(7).filter(|_| !self.is_proto3) {
             let value = default_value(default, &type_name);
-            let value = value.ok_or_else(|| SchemaError(format!("the default of {name} does not fit its type")))?;
+            let value =
+                value.ok_or_else(|| SchemaError(format!("the default value of {name} does not match its type")))?;
             options.push(ProtoOption::standard("default", value));
         }
         options.extend(wire.bytes(10).map(|text| ProtoOption::standard("json_name", ProtoValue::Text(text.into()))));

@@ -83,17 +83,14 @@ impl ProtoEncoder<'_> {
                 continue;
             }
             if given.insert(field.number, (field, value)).is_some() {
-                return Err(SchemaError(format!("the field {key} of {name} is given twice")));
+                return Err(SchemaError(format!("field {key} of {name} is set twice")));
             }
             if field.oneof.is_some_and(|oneof| !oneofs.insert(oneof)) {
-                return Err(SchemaError(format!("the field {key} of {name} is given beside another of its oneof")));
+                return Err(SchemaError(format!("field {key} of {name} conflicts with another field in its oneof")));
             }
         }
         if let Some(number) = message.required.iter().find(|number| !given.contains_key(number)) {
-            return Err(SchemaError(format!(
-                "the required field {} of {name} is missing",
-                message.field(*number)?.name
-            )));
+            return Err(SchemaError(format!("required field {} of {name} is missing", message.field(*number)?.name)));
         }
         given.into_values().try_for_each(|(field, value)| self.field(field, message.is_proto3, value, out))
     }
@@ -125,7 +122,7 @@ impl ProtoEncoder<'_> {
     ) -> Result<(), SchemaError> {
         let (number, kind) = (field.number, field.wire_kind());
         if let Some(parts) = field.entry() {
-            for (key, value) in value.as_object().ok_or_else(|| misfit(value, &format!("the map {}", field.name)))? {
+            for (key, value) in value.as_object().ok_or_else(|| misfit(value, &format!("map field {}", field.name)))? {
                 let mut entry = WireWriter::default();
                 self.field(&parts[0], false, &Json::String(key.clone()), &mut entry)?;
                 self.field(&parts[1], false, value, &mut entry)?;
@@ -134,7 +131,7 @@ impl ProtoEncoder<'_> {
         } else if field.is_repeated() {
             let is_packed = field.packed.unwrap_or(is_proto3) && !matches!(kind, WireKind::Bytes | WireKind::Group);
             let mut packed = WireWriter::default();
-            for item in value.as_array().ok_or_else(|| misfit(value, &format!("the list {}", field.name)))? {
+            for item in value.as_array().ok_or_else(|| misfit(value, &format!("repeated field {}", field.name)))? {
                 let (bits, bytes) = self.value(field, item)?;
                 if is_packed { packed.bare(kind, bits) } else { out.field(number, kind, bits, &bytes) }
             }
@@ -153,7 +150,7 @@ impl ProtoEncoder<'_> {
 
     /// The bits or the bytes of one value.
     fn value(&mut self, field: &FieldLayout, value: &Json) -> Result<(u64, Vec<u8>), SchemaError> {
-        let unfit = |type_name: &str| misfit(value, &format!("the field {} of type {type_name}", field.name));
+        let unfit = |type_name: &str| misfit(value, &format!("field {} of type {type_name}", field.name));
         let (bits, bytes) = match &field.holds {
             ProtoHeld::Scalar(scalar) => scalar_value(*scalar, value).ok_or_else(|| unfit(scalar.name()))?,
             ProtoHeld::Enum(held, _) if held.name == NULL_VALUE && *value == Json::Null => (0, Vec::new()),
@@ -250,5 +247,5 @@ fn misfit(value: &Json, wanted: &str) -> SchemaError {
         Json::Object(_) => "an object".into(),
         other => format!("{:.100}", other.to_string()),
     };
-    SchemaError(format!("{shown} does not fit {wanted}"))
+    SchemaError(format!("{shown} is not valid for {wanted}"))
 }

@@ -60,7 +60,7 @@ impl ProtobufSchema {
         let mut names = ProtoNames::beside(built_in::built_in);
         for Referenced { name, text } in references.iter().filter(|reference| reference.name != OWN_PATH) {
             add_file(name, text, Strictness::Stored, &mut names, budget)
-                .map_err(|cause| SchemaError(format!("in the reference {name}: {cause}")))?;
+                .map_err(|cause| SchemaError(format!("in reference {name}: {cause}")))?;
         }
         let (file, descriptor) = add_file(OWN_PATH, text, strictness, &mut names, budget)?;
         if strictness == Strictness::New {
@@ -120,7 +120,8 @@ impl ProtobufCodec {
     }
 
     pub(crate) fn encode(&self, value: &Json, out: &mut Vec<u8>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
-        let name = self.schema.record_name(&[]).ok_or_else(|| SchemaError("the schema has no message".into()))?;
+        let name =
+            self.schema.record_name(&[]).ok_or_else(|| SchemaError("the schema defines no message type".into()))?;
         out.extend(from_json::encode(&self.layouts, &name, value, budget)?);
         Ok(())
     }
@@ -133,7 +134,7 @@ impl ProtobufCodec {
         budget: &mut WorkBudget,
     ) -> Result<(), SchemaError> {
         let name = self.schema.record_name(indexes);
-        let name = name.ok_or_else(|| SchemaError("the message indexes name no message of the schema".into()))?;
+        let name = name.ok_or_else(|| SchemaError("the message indexes match no message in the schema".into()))?;
         let before = out.len();
         to_json::decode(&self.layouts, &name, payload, out, budget).inspect_err(|_| out.truncate(before))
     }
@@ -160,7 +161,7 @@ fn add_file(
     // The file may declare its own options, so it is read again once its declarations are known.
     let mut read = || {
         let file = from_descriptor(&bytes, names, false, budget)
-            .map_err(|cause| SchemaError(format!("neither a .proto text nor a descriptor in base64: {cause}")))?;
+            .map_err(|cause| SchemaError(format!("not a .proto file or a base64-encoded descriptor: {cause}")))?;
         let file = Arc::new(file);
         names.add(path, &file, budget).map(|()| file)
     };

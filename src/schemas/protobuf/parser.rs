@@ -144,7 +144,7 @@ impl ProtoParser<'_> {
     fn labelled_field(&mut self, word: &str, depth: usize) -> Result<ProtoField, SchemaError> {
         let label = match word {
             "required" if self.is_proto3 && self.is_new => {
-                return Err(self.scanner.error("proto3 has no required fields"));
+                return Err(self.scanner.error("required fields are not allowed in proto3"));
             }
             "required" => ProtoLabel::Required,
             "optional" => ProtoLabel::Optional,
@@ -152,7 +152,11 @@ impl ProtoParser<'_> {
             _ if self.is_proto3 || !self.is_new || self.scanner.peek() == Some(b'<') => {
                 return self.field(None, word, depth);
             }
-            _ => return Err(self.scanner.error(&format!("proto2 needs optional, required or repeated before {word}"))),
+            _ => {
+                return Err(self
+                    .scanner
+                    .error(&format!("expected optional, required or repeated before {word} (proto2)")));
+            }
         };
         let word = self.scanner.word()?;
         self.field(Some(label), word, depth)
@@ -178,10 +182,10 @@ impl ProtoParser<'_> {
 
     fn map_type(&mut self, label: Option<ProtoLabel>) -> Result<ProtoFieldType, SchemaError> {
         if label.is_some() {
-            return Err(self.scanner.error("a map cannot have a label"));
+            return Err(self.scanner.error("map fields cannot have a label"));
         }
         let key = ProtoScalar::named(self.scanner.word()?).filter(|key| key.is_key());
-        let key = key.ok_or_else(|| self.scanner.error("the key of a map must be an integer, a bool or a string"))?;
+        let key = key.ok_or_else(|| self.scanner.error("a map key must be an integer, bool or string"))?;
         self.scanner.expect(b',')?;
         let value = self.scanner.name()?;
         self.scanner.expect(b'>')?;
@@ -191,7 +195,7 @@ impl ProtoParser<'_> {
     /// What follows the name of a field or of an enum value.
     fn number_of(&mut self, name: &str) -> Result<i32, SchemaError> {
         if name.starts_with(|first: char| first.is_ascii_digit()) {
-            return Err(self.scanner.error(&format!("the name {name} begins with a digit")));
+            return Err(self.scanner.error(&format!("the name {name} cannot start with a digit")));
         }
         self.scanner.expect(b'=')?;
         self.scanner.integer()

@@ -97,7 +97,7 @@ impl<'a> ProtoScanner<'a> {
     pub fn integer(&mut self) -> Result<i32, SchemaError> {
         let word = self.literal()?;
         let number = parse_integer(&word).and_then(|number| number.try_into().ok());
-        number.ok_or_else(|| self.error(&format!("expected an integer of 32 bits but found {word}")))
+        number.ok_or_else(|| self.error(&format!("expected a 32-bit integer but found {word}")))
     }
 
     pub fn is_at_string(&mut self) -> bool {
@@ -114,10 +114,10 @@ impl<'a> ProtoScanner<'a> {
             self.spend()?;
             let (quote, rest) = (self.text.as_bytes()[self.at], &self.text.as_bytes()[self.at + 1..]);
             let mut length = 0;
-            while *rest.get(length).ok_or_else(|| self.error("a string is not closed"))? != quote {
+            while *rest.get(length).ok_or_else(|| self.error("unterminated string"))? != quote {
                 length += if rest[length] == b'\\' { 2 } else { 1 };
             }
-            value.extend(unescaped(&rest[..length]).ok_or_else(|| self.error("a string has a broken escape"))?);
+            value.extend(unescaped(&rest[..length]).ok_or_else(|| self.error("invalid escape sequence in string"))?);
             self.at += length + 2;
         }
         Ok(value)
@@ -125,7 +125,7 @@ impl<'a> ProtoScanner<'a> {
 
     /// A string that must be UTF-8.
     pub fn text(&mut self) -> Result<String, SchemaError> {
-        String::from_utf8(self.string()?).map_err(|_| self.error("a string is not UTF-8"))
+        String::from_utf8(self.string()?).map_err(|_| self.error("a string is not valid UTF-8"))
     }
 
     /// Counts a node of the tree that has no word of its own.
@@ -137,9 +137,9 @@ impl<'a> ProtoScanner<'a> {
         self.peek();
         let rest = &self.text[self.at..];
         self.error(&match rest.chars().next() {
-            Some(_) if rest.starts_with("/*") => "a comment is not closed".into(),
+            Some(_) if rest.starts_with("/*") => "unterminated comment".into(),
             Some(found) => format!("expected {what} but found {found:?}"),
-            None => format!("expected {what} but the text ends"),
+            None => format!("expected {what} but found end of input"),
         })
     }
 

@@ -166,7 +166,7 @@ pub(super) fn unpacked<'a>(
 }
 
 pub(super) fn utf8(bytes: &[u8]) -> Result<&str, SchemaError> {
-    str::from_utf8(bytes).map_err(|_| SchemaError("a string is not UTF-8".into()))
+    str::from_utf8(bytes).map_err(|_| SchemaError("a string is not valid UTF-8".into()))
 }
 
 /// The number of a field, and its kind; the end of a group has none.
@@ -214,5 +214,5 @@ fn read_group<'a>(rest: &mut &'a [u8], budget: &mut WorkBudget) -> Result<&'a [u
 }
 
 fn broken() -> SchemaError {
-    SchemaError("the bytes are not a Protobuf message".into())
+    SchemaError("invalid Protobuf message".into())
 }

@@ -56,9 +56,9 @@ fn stores_are_read_and_renewed_when_they_change() {
 fn mistakes_name_the_setting() {
     let refused = |more: &[(&str, &str)]| read(&[&TLS[..], more].concat(), None).unwrap_err();
     assert!(refused(&[("ssl.keystore.location", "none")]).contains("Listener SSL: ssl.keystore.location=none:"));
-    assert!(refused(&[("ssl.keystore.location", "")]).contains("it has no key store"));
+    assert!(refused(&[("ssl.keystore.location", "")]).contains("no keystore is set"));
     assert!(refused(&[("ssl.keystore.password", "other")]).contains("password was incorrect"));
-    assert!(refused(&[("ssl.enabled.protocols", "TLSv1.1")]).contains("neither TLSv1.2 nor TLSv1.3"));
+    assert!(refused(&[("ssl.enabled.protocols", "TLSv1.1")]).contains("must include TLSv1.2 or TLSv1.3"));
     assert!(refused(&[("ssl.cipher.suites", "TLS_RSA_WITH_AES_128_CBC_SHA")]).contains("TLS_AES_128_GCM_SHA256"));
     assert!(refused(&[("ssl.principal.mapping.rules", "RULE:a")]).contains("ssl.principal.mapping.rules"));
     assert!(refused(&[("ssl.truststore.location", "names.der")]).contains("ssl.truststore.location"));
@@ -103,21 +103,21 @@ fn a_login_file_serves_every_listener() {
     let security = read(&[&SASL[..], &both].concat(), Some(&file)).unwrap();
     assert_eq!(security.listeners["SASL_PLAINTEXT"].mechanisms.len(), 2);
     let refused = read(&[&SASL[..], &both].concat(), None).unwrap_err();
-    assert!(refused.contains("offers PLAIN, and no login settings are found"), "{refused}");
+    assert!(refused.contains("enables PLAIN, but has no JAAS configuration"), "{refused}");
     let bearer = [("sasl.enabled.mechanisms", "PLAIN,OAUTHBEARER")];
     let refused = read(&[&SASL[..], &bearer].concat(), Some(&file)).unwrap_err();
-    assert!(refused.contains("offers OAUTHBEARER, and no login settings are found"), "{refused}");
+    assert!(refused.contains("enables OAUTHBEARER, but has no JAAS configuration"), "{refused}");
 }
 
 #[test]
 fn what_cannot_be_done_is_refused() {
     let refused = |more: &[(&str, &str)]| read(&[&SASL[..], more].concat(), None).unwrap_err();
     assert!(refused(&[]).contains("sasl.enabled.mechanisms: GSSAPI (Kerberos)"));
-    assert!(refused(&[("sasl.enabled.mechanisms", "OTHER")]).contains("OTHER is not built in"));
+    assert!(refused(&[("sasl.enabled.mechanisms", "OTHER")]).contains("OTHER is not supported"));
     let mistaken = [("sasl.mechanism.inter.broker.protocol", "PLAINTEXT"), ("sasl.enabled.mechanisms", "PLAIN")];
     assert!(read(&mistaken, None).is_ok(), "it is not used");
     let file = format!("KafkaServer {{ {PLAIN}; }};");
-    assert!(read(&[&SASL[..], &mistaken].concat(), Some(&file)).unwrap_err().contains("PLAINTEXT is not built in"));
+    assert!(read(&[&SASL[..], &mistaken].concat(), Some(&file)).unwrap_err().contains("PLAINTEXT is not supported"));
     let handler = [
         ("sasl.enabled.mechanisms", "PLAIN"),
         ("listener.name.sasl_plaintext.plain.sasl.server.callback.handler.class", "com.example.Ldap"),
@@ -137,7 +137,7 @@ fn unsigned_tokens_are_believed_only_if_that_is_asked_for() {
         ];
         read(&[&SASL[..2], &bearer, more].concat(), None)
     };
-    assert!(login("", &[]).unwrap_err().contains("believes whatever an unsigned token says"));
+    assert!(login("", &[]).unwrap_err().contains("trusts any unsigned token"));
     let security = login("unsecuredLoginStringClaim_sub=\"node\"", &[]).unwrap();
     assert!(security.token_keys().is_empty());
     let Some(Credentials::Token(source)) = security.to_brokers.credentials().as_deref().cloned() else { panic!() };
@@ -145,7 +145,7 @@ fn unsigned_tokens_are_believed_only_if_that_is_asked_for() {
     let validator = "org.apache.kafka.common.security.oauthbearer.OAuthBearerValidatorCallbackHandler";
     let handler = "listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class";
     let (signed, node) = ((handler, validator), "unsecuredLoginStringClaim_sub=node");
-    assert!(login(node, &[signed]).unwrap_err().contains("jwks.endpoint.url is not set"));
+    assert!(login(node, &[signed]).unwrap_err().contains("jwks.endpoint.url is required"));
     let url = ("sasl.oauthbearer.jwks.endpoint.url", "file:/keys.json");
     assert!(login(node, &[signed, url]).unwrap_err().contains("expected.audience"));
     let expected = [("sasl.oauthbearer.expected.audience", "kafka"), ("sasl.oauthbearer.expected.issuer", "me")];
@@ -250,7 +250,7 @@ fn what_cannot_protect_is_refused_where_it_would_be_used() {
 fn only_a_node_that_is_alone_starts_without_a_login_of_its_own() {
     let file = format!("KafkaServer {{ {PLAIN} user_a=b; }};");
     let alone = [&SASL[..], &[("sasl.enabled.mechanisms", "PLAIN")]].concat();
-    assert!(read(&alone, Some(&file)).unwrap().warnings(0)[0].contains("lack username and password"));
+    assert!(read(&alone, Some(&file)).unwrap().warnings(0)[0].contains("has no username and password"));
     let several = [&alone[..], &[("controller.quorum.voters", "1@a:1,2@b:1")]].concat();
-    assert!(read(&several, Some(&file)).unwrap_err().contains("lack username and password"));
+    assert!(read(&several, Some(&file)).unwrap_err().contains("has no username and password"));
 }

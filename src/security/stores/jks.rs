@@ -8,7 +8,7 @@ use rustls::pki_types::CertificateDer;
 use crate::{Secret, der};
 
 const MAGIC_BYTES: usize = 4;
-const WRONG_PASSWORD: &str = "its key cannot be decrypted: wrong password?";
+const WRONG_PASSWORD: &str = "cannot decrypt the private key: wrong password?";
 
 /// True for a file of either kind.
 pub fn is_one(bytes: &[u8]) -> bool {
@@ -26,7 +26,7 @@ struct JksReader<'a>(&'a [u8]);
 
 impl<'a> JksReader<'a> {
     fn take(&mut self, count: usize) -> Result<&'a [u8], String> {
-        let (taken, rest) = self.0.split_at_checked(count).ok_or("the file ends too early")?;
+        let (taken, rest) = self.0.split_at_checked(count).ok_or("unexpected end of file")?;
         self.0 = rest;
         Ok(taken)
     }
@@ -61,7 +61,7 @@ fn utf16(password: &Secret) -> Vec<u8> {
 
 /// The entries of a file. Without a password its checksum is not looked at.
 pub fn entries(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>, String> {
-    let (content, checksum) = bytes.split_last_chunk::<SHA1_BYTES>().ok_or("the file ends too early")?;
+    let (content, checksum) = bytes.split_last_chunk::<SHA1_BYTES>().ok_or("unexpected end of file")?;
     if let Some(password) = password
         && sha1(&[&utf16(password), b"Mighty Aphrodite", content]) != checksum
     {
@@ -88,8 +88,8 @@ pub fn entries(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>,
                 JksEntry::Key { protected, chain }
             }
             2 => JksEntry::Trusted(fields.certificate(version)?),
-            3 => return Err("it has a secret key, which only Java can read: make a store without it".into()),
-            _ => return Err("it has an entry of an unknown kind".into()),
+            3 => return Err("secret key entries can only be read by Java: remove them from the store".into()),
+            _ => return Err("unknown keystore entry type".into()),
         });
     }
     Ok(entries)
@@ -103,7 +103,7 @@ pub fn unprotect(protected: &[u8], password: &Secret) -> Result<Vec<u8>, String>
         let algorithm = der::first(info.content)?;
         Some((der::first(algorithm.content)?, der::first(algorithm.rest)?.content))
     });
-    match parts.ok_or("its key is malformed")? {
+    match parts.ok_or("malformed private key")? {
         (id, content) if id.content == OF_JCEKS => decrypted(id.rest, content, password).ok_or(WRONG_PASSWORD.into()),
         (_, content) => unmasked(content, password),
     }
@@ -134,7 +134,7 @@ fn decrypted(parameters: &[u8], content: &[u8], password: &Secret) -> Option<Vec
 fn unmasked(content: &[u8], password: &Secret) -> Result<Vec<u8>, String> {
     let parts = content.split_first_chunk::<SHA1_BYTES>();
     let parts = parts.and_then(|(salt, rest)| Some((salt, rest.split_last_chunk::<SHA1_BYTES>()?)));
-    let (salt, (hidden, checksum)) = parts.ok_or("its key is malformed")?;
+    let (salt, (hidden, checksum)) = parts.ok_or("malformed private key")?;
     let password = utf16(password);
     let (mut key, mut mask) = (Vec::with_capacity(hidden.len()), salt.to_vec());
     for part in hidden.chunks(SHA1_BYTES) {

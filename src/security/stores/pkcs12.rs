@@ -26,11 +26,11 @@ pub struct Pkcs12Entries {
 pub fn entries(bytes: &[u8], password: &Secret) -> Result<Pkcs12Entries, String> {
     let password = for_openssl(password)?;
     match Pkcs12Archive::from_pkcs12(bytes, password) {
-        Ok(archive) => of_archive(&archive).map_err(|_| "it has a malformed key or certificate".into()),
+        Ok(archive) => of_archive(&archive).map_err(|_| "malformed key or certificate".into()),
         Err(Error::MacError(_)) => Err("keystore was tampered with, or password was incorrect".into()),
         Err(_) => {
-            let store = Pkcs12::from_der(bytes).map_err(|_| "it is neither PEM, PKCS12, JKS nor JCEKS")?;
-            by_openssl(&store, password).map_err(|_| "it cannot be read: its password may be wrong".into())
+            let store = Pkcs12::from_der(bytes).map_err(|_| "unknown format: expected PEM, PKCS12, JKS or JCEKS")?;
+            by_openssl(&store, password).map_err(|_| "cannot read the store: wrong password?".into())
         }
     }
 }

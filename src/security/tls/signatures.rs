@@ -87,23 +87,23 @@ pub fn verify(
 
 /// The own key with its certificates. Only whether they belong together is checked: the other side judges the rest.
 pub fn certified(identity: &TlsIdentity, provider: &CryptoProvider) -> Result<CertifiedKey, String> {
-    let key = PKey::private_key_from_der(identity.key.secret_der()).map_err(|_| "the key store has a malformed key")?;
+    let key = PKey::private_key_from_der(identity.key.secret_der()).map_err(|_| "the keystore has a malformed key")?;
     let own = identity.chain.first().and_then(|own| X509::from_der(own).and_then(|own| own.public_key()).ok());
-    if !own.ok_or("the key store has a malformed certificate")?.public_eq(&key) {
+    if !own.ok_or("the keystore has a malformed certificate")?.public_eq(&key) {
         return Err(
-            "the key of the key store does not fit its first certificate: the own certificate comes first, then \
-                    its issuers"
+            "the keystore's private key does not match its first certificate: put the leaf certificate first, then \
+             its issuers"
                 .into(),
         );
     }
     let signing: Arc<dyn SigningKey> = match (key.id(), key.bits()) {
         (Id::RSA, 1024..2048) => Arc::new(ShortRsaKey(key)),
         (Id::DSA, _) => {
-            return Err("the key store has a key of DSA, which is not built in: give keytool -keyalg RSA".into());
+            return Err("DSA keys are not supported: recreate the keystore with keytool -keyalg RSA".into());
         }
         _ => provider.key_provider.load_private_key(identity.key.clone_key()).map_err(|_| {
-            "the key of the key store is of a kind that is not built in: use RSA of 1024 to 8192 bits, EC on P-256, \
-             P-384 or P-521, or Ed25519"
+            "the keystore's key type is not supported: use RSA (1024 to 8192 bits), EC (P-256, P-384 or P-521) \
+             or Ed25519"
         })?,
     };
     Ok(CertifiedKey::new(identity.chain.clone(), signing))

@@ -110,8 +110,8 @@ fn patterns_are_bounded() {
     let (pattern, name) = ("^(a|aa)+\\\\1(?=b)", "a".repeat(60));
     let by_name = format!("{{'patternProperties':{{'{pattern}':{{}}}}}}");
     let why = changes(&schema(&format!("{{'properties':{{'{name}':{{}}}}}}")), &schema(&by_name));
-    assert!(why.contains("backtracks too often"), "{why}");
-    assert_refused(encode(&codec(schema(&by_name)), &format!("{{'{name}':1}}")), "backtracks too often");
+    assert!(why.contains("backtracking limit exceeded"), "{why}");
+    assert_refused(encode(&codec(schema(&by_name)), &format!("{{'{name}':1}}")), "backtracking limit exceeded");
     let quadratic = codec(schema("{'pattern':'^((?=.*b).)*$'}"));
     assert_refused(encode(&quadratic, &format!("'{}b'", "a".repeat(100_000))), "steps");
 }

@@ -20,7 +20,7 @@ fn printing_keeps_the_order_and_normalising_sorts() {
 #[test]
 fn a_new_schema_is_refused_where_a_stored_one_is_understood() {
     for (text, cause) in [
-        ("{'properties':{'a':{'type':'text'}}}", "#/properties/a: there is no type \"text\""),
+        ("{'properties':{'a':{'type':'text'}}}", "#/properties/a: unknown type \"text\""),
         ("{'type':['string',1]}", "type must be"),
         ("{'required':true}", "required must be an array of strings"),
         ("{'properties':[]}", "properties must be an object"),
@@ -31,11 +31,11 @@ fn a_new_schema_is_refused_where_a_stored_one_is_understood() {
         ("{'multipleOf':0.0}", "multipleOf must be a number other than 0"),
         ("{'description':null}", "description must be a string"),
         ("{'enum':'a'}", "enum must be an array"),
-        ("{'pattern':'(a'}", "a group is not closed"),
+        ("{'pattern':'(a'}", "unclosed group"),
         ("{'patternProperties':{'*':{}}}", "nothing to repeat"),
         ("{'$ref':'#/definitions/a'}", "is not in the schema or its references"),
-        ("{'$ref':'https://schemas.invalid/a.json'}", "nothing is fetched"),
-        ("{'$ref':'file:///schemas/a.json'}", "nothing is fetched"),
+        ("{'$ref':'https://schemas.invalid/a.json'}", "URLs are not fetched"),
+        ("{'$ref':'file:///schemas/a.json'}", "URLs are not fetched"),
     ] {
         for text in [text.to_owned(), modern(text)] {
             assert_refused(parse(&text), cause);
@@ -46,7 +46,7 @@ fn a_new_schema_is_refused_where_a_stored_one_is_understood() {
     assert_refused(parse("[]"), "must be an object");
     assert_refused(parse(&draft4("{'exclusiveMinimum':1}")), "true or false in draft 4");
     assert_refused(parse(&modern("{'$defs':{'unused':{'type':'text'}}}")), "#/$defs/unused");
-    assert_refused(parse_as(Strictness::New, "{}", &[("a.json", "{")]), "in the reference a.json");
+    assert_refused(parse_as(Strictness::New, "{}", &[("a.json", "{")]), "in reference a.json");
 }
 
 #[test]
@@ -170,7 +170,7 @@ proptest::proptest! {
     fn no_pattern_panics(pattern in r"[\\()\[\]{}?*+^$|<>=!&,#é QEkpux012-]{0,12}") {
         let budget = &mut WorkBudget::default();
         if let Err(why) = SchemaPattern::new(&pattern, budget).and_then(|compiled| compiled.is_found("é0", budget)) {
-            assert!(why.0.contains("cannot be run") || budget.is_used_up(), "{why}");
+            assert!(why.0.contains("cannot evaluate pattern") || budget.is_used_up(), "{why}");
         }
     }
 }

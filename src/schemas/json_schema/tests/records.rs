@@ -12,7 +12,7 @@ fn records_are_compact_and_keep_their_order_and_numbers() {
         codec.decode(payload, &[], &mut text, &mut WorkBudget::default()).map(|()| text).map_err(|why| why.0)
     };
     assert_eq!(decode(br#" {"b": 1.0} "#).unwrap(), r#"{"b":1.0}"#);
-    assert_refused(decode(b"\"\xff\""), "not UTF-8");
+    assert_refused(decode(b"\"\xff\""), "not valid UTF-8");
     assert_refused(decode(b"1, 2"), "column");
 }
 
@@ -36,7 +36,7 @@ fn each_draft_has_its_keywords() {
         ("{'$ref':'#/a','a':{'type':'string'},'maxLength':1}", "'ab'", "1", "not of type"),
         ("{'pattern':'^(?!a)'}", "'b'", "'a'", "does not match \"^(?!a)\""),
         ("{'patternProperties':{'^\\\\d':{}},'additionalProperties':false}", "{'1':1}", "{'١':1}", "not allowed"),
-        ("{'uniqueItems':true}", "[1,'1',[[],1],[[1]],{'a':1}]", "[{'a':1,'b':2},{'b':2.0,'a':1}]", "twice"),
+        ("{'uniqueItems':true}", "[1,'1',[[],1],[[1]],{'a':1}]", "[{'a':1,'b':2},{'b':2.0,'a':1}]", "duplicate"),
         ("{'format':'date'}", "'2024-02-29'", "'2023-02-29'", "date"),
         (&draft4("{'minimum':1,'exclusiveMinimum':true,'const':5}"), "2", "1", "minimum"),
         (&modern("{'$ref':'#/a','a':{'format':'date'},'maxLength':1}"), "'a'", "'ab'", "longer than"),
@@ -53,8 +53,8 @@ fn each_draft_has_its_keywords() {
 #[test]
 fn a_schema_that_cannot_validate_still_reads() {
     for (text, cause) in [
-        ("{'$ref':'#'}", "leads back to itself"),
-        ("{'anyOf':[{'type':'null'},{'not':{'$ref':'#'}}]}", "leads back to itself"),
+        ("{'$ref':'#'}", "refers back to itself"),
+        ("{'anyOf':[{'type':'null'},{'not':{'$ref':'#'}}]}", "refers back to itself"),
         ("{'maximum':1e999999999}", "too large"),
         ("{'multipleOf':0}", "multipleOf"),
         ("{'pattern':'(a{1000}){1000}'}", "too large"),

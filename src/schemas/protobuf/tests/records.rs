@@ -107,14 +107,14 @@ fn what_does_not_fit_is_refused() {
         ("pb.Timestamp", "\"yesterday\""),
         ("pb.Duration", "\"999999999999s\""),
     ] {
-        assert_refused(encode(&codec(&with_field(kind)), &format!("{{\"theValue\":{value}}}")), "does not fit");
+        assert_refused(encode(&codec(&with_field(kind)), &format!("{{\"theValue\":{value}}}")), "is not valid for");
     }
     let codec = codec("message M { required int32 a_b = 1; oneof o { int32 c = 2; string d = 3; } }");
     assert_refused(encode(&codec, "{}"), "required field a_b");
     assert_refused(encode(&codec, r#"{"x":1}"#), "M has no field x");
-    assert_refused(encode(&codec, r#"{"aB":1,"a_b":1}"#), "given twice");
+    assert_refused(encode(&codec, r#"{"aB":1,"a_b":1}"#), "set twice");
     assert_refused(encode(&codec, r#"{"aB":1,"c":1,"d":""}"#), "oneof");
-    assert_refused(decode(&codec, b"\x1a\x05a", &[]), "not a Protobuf message");
+    assert_refused(decode(&codec, b"\x1a\x05a", &[]), "invalid Protobuf message");
     assert_refused(decode(&codec, b"\x1a\x01\xff", &[]), "UTF-8");
     assert_refused(decode(&codec, b"", &[0, 0]), "message indexes");
 }

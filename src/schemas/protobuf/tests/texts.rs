@@ -173,23 +173,23 @@ fn mistakes_are_refused_with_their_cause() {
         ("edition = \"2023\";", "editions are not supported"),
         ("syntax = \"proto4\";", "proto2 or proto3"),
         ("package p; syntax = \"proto3\";", "first statement"),
-        ("message M { int32 a = 1; }", "proto2 needs optional"),
-        ("syntax = 'proto3'; message M { required int32 a = 1; }", "no required fields"),
+        ("message M { int32 a = 1; }", "expected optional, required or repeated"),
+        ("syntax = 'proto3'; message M { required int32 a = 1; }", "required fields are not allowed"),
         ("message M { optional Nothing a = 1; }", "Could not resolve type: Nothing"),
         ("message M { map<string, Nothing> a = 1; }", "Could not resolve type: Nothing"),
         ("service S { rpc R (A) returns (A); }", "Could not resolve type: A"),
-        ("message M { map<float, M> a = 1; }", "the key of a map"),
+        ("message M { map<float, M> a = 1; }", "a map key"),
         ("message M {} enum M {}", "M is already defined"),
-        ("message M { optional int32 a = 99999999999; }", "32 bits"),
-        ("message M { /* é", "a comment is not closed"),
-        ("option a = \"é\\", "a string is not closed"),
+        ("message M { optional int32 a = 99999999999; }", "32-bit integer"),
+        ("message M { /* é", "unterminated comment"),
+        ("option a = \"é\\", "unterminated string"),
         ("{\"type\": \"string\"}", "expected a word"),
-        ("abcd", "neither a .proto text nor a descriptor"),
+        ("abcd", "not a .proto file or a base64-encoded descriptor"),
         (&STANDARD.encode(b"\x22\x05\x0a\x03a{}"), "\"a{}\" is not a valid name"),
     ] {
         assert_refused(parse_with(text, &[]), words);
     }
-    assert_refused(parse_with("", &[("a.proto", "message {")]), "in the reference a.proto: syntax error");
+    assert_refused(parse_with("", &[("a.proto", "message {")]), "in reference a.proto: syntax error");
 }
 
 #[test]
