@@ -147,7 +147,7 @@ impl Image<'_> {
         let key_store = key_store.filter(|_| !is_written(["ssl.keystore.location", "ssl.keystore.key"]));
         let has_own_trust = is_written(["ssl.truststore.location", "ssl.truststore.certificates"]);
         if key_store.is_some() && trust_store.is_none() && !has_own_trust {
-            return Err(format!("kafka.keystore.{end} is mounted, and kafka.truststore.{end} beside it is missing"));
+            return Err(format!("kafka.keystore.{end} is mounted, but kafka.truststore.{end} is missing"));
         }
         let trust_store = trust_store.filter(|_| !has_own_trust);
         let (files, passwords): (Vec<_>, &[&str]) = match kind.as_str() {
@@ -192,10 +192,10 @@ impl Image<'_> {
         let clients = self.clients()?;
         let has_logins = has_file || self.written.keys().any(|key| key.ends_with(".sasl.jaas.config"));
         if clients.is_empty() && !has_logins {
-            let why = "Bitnami's default password is public, so no user has it here: set KAFKA_CLIENT_USERS and \
+            let why = "Ottla does not use Bitnami's publicly known default password: set KAFKA_CLIENT_USERS and \
                        KAFKA_CLIENT_PASSWORDS";
             if self.variable(&["INTER_BROKER_PASSWORD", "CONTROLLER_PASSWORD"])?.is_none() {
-                return Err(format!("Listener {} uses SASL, and has no login settings. {why}", listeners[0]));
+                return Err(format!("Listener {} uses SASL but has no JAAS configuration. {why}", listeners[0]));
             }
             self.derived.warnings.push(why.to_owned());
         }
@@ -217,7 +217,8 @@ impl Image<'_> {
         if names.len() != passwords.len() {
             let (names, passwords) = (names.len(), passwords.len());
             return Err(format!(
-                "KAFKA_CLIENT_USERS has {names} users, and KAFKA_CLIENT_PASSWORDS {passwords} passwords"
+                "KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS must have the same number of entries, but have {names} \
+                 and {passwords}"
             ));
         }
         Ok(names.into_iter().zip(passwords).collect())
@@ -246,7 +247,7 @@ impl Image<'_> {
             let key = format!("{prefix}.{}.sasl.jaas.config", own_mechanism.to_lowercase());
             if own.is_none() && !has_file && !self.written.contains_key(&key) && !is_alone(&self.broker) {
                 return Err(format!(
-                    "Nodes log in to listener {listener} with KAFKA_{role}_PASSWORD, which is not set"
+                    "Nodes authenticate on listener {listener} with KAFKA_{role}_PASSWORD, which is not set"
                 ));
             }
         }
@@ -352,7 +353,7 @@ mod tests {
     #[test]
     fn no_user_gets_the_default_password() {
         assert!(load(&[]).unwrap_err().contains("set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS"));
-        assert!(load(&USERS[..1]).unwrap_err().contains("has 2 users, and KAFKA_CLIENT_PASSWORDS 0 passwords"));
+        assert!(load(&USERS[..1]).unwrap_err().contains("same number of entries, but have 2 and 0"));
         let alone = load(&USERS[..2]).unwrap();
         assert_eq!(alone.text("listener.name.controller.plain.sasl.jaas.config"), Some(format!("{PLAIN};").as_str()));
         let several = [("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093")];

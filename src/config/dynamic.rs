@@ -127,7 +127,7 @@ impl Config {
     fn check_listeners(&self, values: &BTreeMap<String, String>) -> Result<(), String> {
         for name in ["listeners", "listener.security.protocol.map"] {
             if values.get(name).is_some_and(|text| Some(text.as_str()) != self.text_or_default(name)) {
-                return Err(format!("{name} cannot change while the broker runs: it is read at a start"));
+                return Err(format!("{name} cannot be changed dynamically: it is read only at startup"));
             }
         }
         Ok(())
@@ -173,11 +173,11 @@ fn only_static(row: &SettingRow, text: &str) -> Option<&'static str> {
     let is_place =
         row.name.starts_with("sasl.oauthbearer.") && [".url", ".file"].iter().any(|end| row.name.ends_with(end));
     if is_place {
-        return Some("cannot be set while the broker runs: it is read at a start");
+        return Some("cannot be set dynamically: it is read only at startup");
     }
     let is_placeholder = |rest: &str| rest.split_once('}').is_some_and(|(inside, _)| inside.contains(':'));
     (row.sensitive() && text.split("${").skip(1).any(is_placeholder)).then_some(
-        "has a placeholder, which is resolved only in the settings of a start: its very letters would be the secret",
+        "has a placeholder, which is resolved only in static settings; its literal text would become the secret",
     )
 }
 
@@ -288,7 +288,7 @@ mod tests {
         let why = "Cannot update these configs at default cluster level, broker id must be specified: \
                    [listener.name.a.foo]";
         refused(DynamicScope::Cluster, &[("listener.name.a.foo", "1")], why);
-        let moved = "listeners cannot change while the broker runs: it is read at a start";
+        let moved = "listeners cannot be changed dynamically: it is read only at startup";
         refused(DynamicScope::Broker, &[("listeners", "PLAINTEXT://:1")], moved);
     }
 }

@@ -70,7 +70,7 @@ pub fn settings(environment: &[(String, String)]) -> Result<BTreeMap<String, Var
     for (name, value) in synonyms.into_iter().chain(own) {
         if let Some(key) = setting_name(name).filter(|_| !is_of_a_service(name, value)) {
             let value =
-                properties::value_of(value).map_err(|why| format!("{name}: {why} (write two backslashes for one)"))?;
+                properties::value_of(value).map_err(|why| format!("{name}: {why} (backslashes must be doubled)"))?;
             settings.insert(key, Variable { name: name.clone(), value });
         }
     }
@@ -92,7 +92,7 @@ pub fn dropped_backslashes(environment: &[(String, String)]) -> Vec<String> {
             .any(|rest| rest.starts_with(|next: char| next.is_ascii_graphic() && !"tnrfu\"=:".contains(next)))
     };
     let names = environment.iter().filter(|(name, value)| setting_name(name).is_some() && drops(value));
-    names.map(|(name, _)| format!("{name} loses a backslash, as in Kafka's image: write two for one")).collect()
+    names.map(|(name, _)| format!("{name} has a backslash that is dropped, as in Kafka's image; double it")).collect()
 }
 
 const SYNONYM: &str = "KAFKA_CFG_";

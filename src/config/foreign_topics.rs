@@ -22,9 +22,9 @@ const LOCAL_BYTES: &str = "set local.retention.bytes instead";
 const OF_VENDORS: [(&str, Harmless, &str); 17] = [
     ("redpanda.remote.write", OFF, TIERING),
     ("redpanda.remote.read", OFF, TIERING),
-    ("redpanda.remote.recovery", OFF, "`ottla restore` restores from the tier"),
-    ("redpanda.remote.delete", OneOf(&["true"]), "the tier deletes the records of a deleted topic"),
-    ("redpanda.iceberg.mode", OneOf(&["disabled"]), "Ottla writes no Iceberg tables"),
+    ("redpanda.remote.recovery", OFF, "use `ottla restore-cluster` to restore from tiered storage"),
+    ("redpanda.remote.delete", OneOf(&["true"]), "deleting a topic always deletes its tiered data"),
+    ("redpanda.iceberg.mode", OneOf(&["disabled"]), "Ottla does not support Iceberg tables"),
     ("redpanda.iceberg.delete", Any, ""),
     ("redpanda.leaders.preference", OneOf(&["none"]), "the first replica of a partition is its preferred leader"),
     ("write.caching", OneOf(&["false", "disabled"]), "set ottla.ack.from.memory=true instead"),
@@ -36,7 +36,7 @@ const OF_VENDORS: [(&str, Harmless, &str); 17] = [
     ("confluent.tier.enable", OFF, TIERING),
     ("confluent.tier.local.hotset.ms", Untiered, LOCAL_MS),
     ("confluent.tier.local.hotset.bytes", Untiered, LOCAL_BYTES),
-    ("confluent.placement.constraints", OneOf(&[""]), "replicas are spread by broker.rack"),
+    ("confluent.placement.constraints", OneOf(&[""]), "replica placement is based on broker.rack"),
 ];
 
 /// Kafka 4 rejects these, so they need `ottla.old.request.versions.enable`.

@@ -51,9 +51,9 @@ pub(super) fn demands(broker: &BrokerSettings) -> Vec<(bool, String)> {
         group_streams_heartbeat_interval_ms, group_streams_session_timeout_ms;
     };
     let bounded = chains.iter().flat_map(|chain| chain.windows(2));
-    let bounded = bounded.map(|pair| (pair[0].1 <= pair[1].1, sentence(pair[0], "must not be above", pair[1])));
-    let in_time = sessions.iter().map(|pair| (pair[0].1 < pair[1].1, sentence(pair[0], "must be below", pair[1])));
-    let assignor = (broker.group_share_assignors.len() == 1, "group.share.assignors must name one assignor".to_owned());
+    let bounded = bounded.map(|pair| (pair[0].1 <= pair[1].1, sentence(pair[0], "must not exceed", pair[1])));
+    let in_time = sessions.iter().map(|pair| (pair[0].1 < pair[1].1, sentence(pair[0], "must be less than", pair[1])));
+    let assignor = (broker.group_share_assignors.len() == 1, "group.share.assignors must list one assignor".to_owned());
     bounded.chain(in_time).chain([assignor]).collect()
 }
 
@@ -82,7 +82,7 @@ mod tests {
         let overrides = [("group.consumer.heartbeat.interval.ms".to_owned(), "60000".to_owned())].into();
         let refused = Config::load(Sources { overrides, ..Sources::default() }).err().unwrap().to_string();
         let expected =
-            "group.consumer.heartbeat.interval.ms=60000 must be below group.consumer.session.timeout.ms=45000";
+            "group.consumer.heartbeat.interval.ms=60000 must be less than group.consumer.session.timeout.ms=45000";
         assert!(refused.contains(expected), "{refused}");
     }
 }

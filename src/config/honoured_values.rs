@@ -109,13 +109,15 @@ pub(super) fn check(key: &str, name: &str, value: &SettingValue) -> Result<(), S
         return Ok(());
     };
     Err(match honourable {
-        Classes([]) => format!("{name}={word} is a Java class, which cannot be run here"),
+        Classes([]) => format!("{name}={word} is a Java class, which Ottla cannot load"),
         Classes(classes) => {
             let classes: Vec<String> = classes.iter().map(|class| full_name(class)).collect();
-            format!("{name}={word} is a Java class, which cannot be run here; built in: {}", classes.join(", "))
+            format!("{name}={word} is a Java class, which Ottla cannot load; supported classes: {}", classes.join(", "))
         }
-        Words(known) | AnyCase(known) => format!("{name}: {word} is not built in; use one of {}", known.join(", ")),
-        CipherSuites => format!("{name}: {word} is not Java's name of a cipher suite, such as TLS_AES_128_GCM_SHA256"),
+        Words(known) | AnyCase(known) => format!("{name}: {word} is not supported; use one of {}", known.join(", ")),
+        CipherSuites => {
+            format!("{name}: {word} is not a valid cipher suite; use a Java name such as TLS_AES_128_GCM_SHA256")
+        }
     })
 }
 

@@ -129,7 +129,7 @@ impl JavaSyntax<'_> {
                     self.text.push(']');
                 }
                 ':' if self.depth > 1 && self.text.trim_end_matches('^').ends_with('[') => {
-                    return Err(r"Java has no classes like [:alpha:]; it writes \p{Alpha}".into());
+                    return Err(r"Java regular expressions do not support [:alpha:] classes; use \p{Alpha}".into());
                 }
                 // In brackets the engine has operators that begin with these.
                 '~' if self.depth > 0 => self.literal(letter),
@@ -139,7 +139,7 @@ impl JavaSyntax<'_> {
                 // Without the flag u, Java knows the other case of ASCII only.
                 _ if !letter.is_ascii() && flags.contains('i') && !flags.contains('u') => match self.depth {
                     0 => self.text.push_str(&format!("(?-i:{letter})")),
-                    _ => return Err(format!("{letter} in brackets needs the flag u beside i")),
+                    _ => return Err(format!("case-insensitive {letter} in a character class requires the u flag")),
                 },
                 other => self.text.push(other),
             }
@@ -151,7 +151,7 @@ impl JavaSyntax<'_> {
     fn flags(&mut self) -> Result<String, String> {
         let flags = self.take_while(|letter| letter.is_ascii_alphabetic() || letter == '-', usize::MAX);
         if let Some(unknown) = flags.chars().find(|flag| !"imsxu-".contains(*flag)) {
-            return Err(format!("the flag {unknown} is not built in"));
+            return Err(format!("the {unknown} flag is not supported"));
         }
         self.text.push_str("(?");
         self.text.push_str(&flags);
@@ -160,7 +160,7 @@ impl JavaSyntax<'_> {
 
     /// What follows a backslash.
     fn escape(&mut self) -> Result<(), String> {
-        let letter = self.left.next().ok_or("it ends with a backslash")?;
+        let letter = self.left.next().ok_or("the pattern ends with a backslash")?;
         let is_negated = letter.is_ascii_uppercase();
         match letter {
             'Q' => {
@@ -180,12 +180,12 @@ impl JavaSyntax<'_> {
             '0' => {
                 let digits_max = if matches!(self.left.peek(), Some('0'..='3')) { 3 } else { 2 };
                 let code = u8::from_str_radix(&self.take_while(|digit| digit.is_digit(8), digits_max), 8);
-                self.literal(code.map_err(|_| r"\0 is followed by no octal number")?.into());
+                self.literal(code.map_err(|_| r"\0 must be followed by an octal number")?.into());
             }
             '1'..='9' | 'a' | 'A' | 'b' | 'B' | 'e' | 'f' | 'k' | 'n' | 'r' | 'R' | 't' | 'u' | 'x' | 'z' | 'Z' => {
                 self.text.extend(['\\', letter]);
             }
-            _ if letter.is_ascii_alphabetic() => return Err(format!("\\{letter} is not built in")),
+            _ if letter.is_ascii_alphabetic() => return Err(format!("\\{letter} is not supported")),
             _ => self.literal(letter),
         }
         Ok(())

@@ -73,10 +73,10 @@ impl fmt::Display for SettingSource {
             SettingSource::Environment => "environment",
             SettingSource::Override => "command line",
             SettingSource::ClusterDynamic => "cluster-wide dynamic setting",
-            SettingSource::BrokerDynamic => "dynamic setting of this broker",
-            SettingSource::Topic => "setting of the topic",
-            SettingSource::Subscription => "setting of the subscription",
-            SettingSource::Group => "setting of the group",
+            SettingSource::BrokerDynamic => "per-broker dynamic setting",
+            SettingSource::Topic => "topic setting",
+            SettingSource::Subscription => "subscription setting",
+            SettingSource::Group => "group setting",
         })
     }
 }
@@ -362,7 +362,7 @@ impl Config {
             self.listeners.iter().filter(move |one| is_asked_for && one.protocol == SecurityProtocol::SaslSsl);
         listeners.filter(|one| !self.is_set_on(&one.name, None, KEY)).map(|ListenerSetting { name, .. }| {
             format!(
-                "`{KEY}` does not apply to listener {name}, which has SASL, as in Kafka: set {}",
+                "`{KEY}` does not apply to SASL listener {name}, as in Kafka; set {} instead",
                 own_key(name, None, KEY)
             )
         })
@@ -377,7 +377,7 @@ impl Config {
         let lost = effective(&self.layers).into_keys().filter(|name| is_lost(name) && broker_row(name).is_some());
         let warning = |name: String| {
             let place = origins.place(&name, self.source_of(&name));
-            format!("`{name}`, set {place}, has no effect: it does not have the name of a listener in small letters")
+            format!("`{name}`, set {place}, has no effect: its prefix must be an existing listener name in lowercase")
         };
         lost.map(warning).collect()
     }
@@ -511,7 +511,7 @@ fn drop_repetitions(layers: &mut [Layer], origins: &Origins) -> Vec<String> {
             let kept = row.valid.distinct(value.clone());
             if kept != value {
                 let place = origins.place(name, layer.source);
-                warnings.push(format!("`{name}`, set {place}, has repeated entries, which count once: {text}"));
+                warnings.push(format!("`{name}`, set {place}, has duplicate entries, which are ignored: {text}"));
                 *text = kept.to_string();
             }
         }
@@ -569,15 +569,14 @@ fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
 /// What a valid value means, where its writer may have meant something else.
 fn surprise(row: &SettingRow, text: &str) -> Option<&'static str> {
     if is_quoted(text) {
-        return Some("is in quotes, which are part of its value");
+        return Some("is quoted; the quotes become part of the value");
     }
     if row.sensitive() && text.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
-        return Some("has a placeholder that nothing in config.providers resolves: its very letters are the secret");
+        return Some("has a placeholder that config.providers cannot resolve; its literal text is used as the secret");
     }
     let is_of_zookeeper = row.name == "authorizer.class.name" && !["", STANDARD_AUTHORIZER].contains(&trim(text));
-    is_of_zookeeper.then_some(
-        "stands for StandardAuthorizer here: ACLs in ZooKeeper are not read; an import or a mirror brings them",
-    )
+    is_of_zookeeper
+        .then_some("is treated as StandardAuthorizer; ACLs are not read from ZooKeeper, so import or mirror them")
 }
 
 fn is_quoted(text: &str) -> bool {
@@ -595,7 +594,7 @@ fn is_honoured_for_a_listener(row: &SettingRow) -> bool {
 fn without_effect(row: &SettingRow, name: &str) -> Option<&'static str> {
     match row.honoured {
         Honoured::Ignored(reason) => Some(reason),
-        _ if listener_key(name).is_some() && !is_honoured_for_a_listener(row) => Some("not for one listener"),
+        _ if listener_key(name).is_some() && !is_honoured_for_a_listener(row) => Some("it cannot be set per listener"),
         Honoured::Yes | Honoured::Partly(_) => None,
     }
 }
@@ -657,8 +656,8 @@ mod tests {
         assert_eq!(config.broker().log_dirs, ["/var/lib/kafka"]);
         assert_eq!(config.broker().broker_id, 1);
         assert!(config.is_set("offsets.topic.replication.factor"));
-        let line = "`num.network.threads`, set in line 11 of server.properties, has no effect: \
-                    tokio workers serve all requests";
+        let line = "`num.network.threads`, set on line 11 of server.properties, has no effect: all work runs on a \
+                    shared thread pool";
         assert!(warnings.iter().any(|warning| warning == line), "{warnings:?}");
         let voters = "controller.quorum.voters=1@localhost:9093";
         let image = SHIPPED.replace("controller.quorum.bootstrap.servers=localhost:9093", voters);
@@ -688,9 +687,10 @@ mod tests {
         assert_eq!(
             warnings,
             [
-                "`num.partitons`, set in line 1 of server.properties, is not a setting known here and has no effect; \
-                 did you mean `num.partitions`?",
-                "`topics.wanted`, set in line 2 of server.properties, is not a setting known here and has no effect",
+                "`num.partitons`, set on line 1 of server.properties, is not a setting that Ottla recognizes and is \
+                 ignored; did you mean `num.partitions`?",
+                "`topics.wanted`, set on line 2 of server.properties, is not a setting that Ottla recognizes and is \
+                 ignored",
             ]
         );
     }
@@ -702,11 +702,11 @@ mod tests {
             error.problems,
             [
                 "Invalid value keep for configuration log.cleanup.policy: String must be one of: compact, delete \
-                 (allowed: list [compact, delete]; set in line 2 of server.properties)",
-                "Invalid value x for configuration node.id: Not a number of type INT \
-                 (allowed: int [0,...]; set in line 3 of server.properties)",
-                "Invalid value 0 for configuration num.partitions: Value must be at least 1 \
-                 (allowed: int [1,...]; set in line 1 of server.properties)",
+                 (allowed: list [compact, delete]; set on line 2 of server.properties)",
+                "Invalid value x for configuration node.id: Not a number of type INT (allowed: int [0,...]; set on \
+                 line 3 of server.properties)",
+                "Invalid value 0 for configuration num.partitions: Value must be at least 1 (allowed: int [1,...]; set \
+                 on line 1 of server.properties)",
             ]
         );
         assert!(from_file("a=\\u00").unwrap_err().to_string().starts_with("server.properties: line 1:"));
@@ -721,7 +721,7 @@ mod tests {
         assert_eq!(config.broker().process_roles, ["broker", "controller"]);
         assert_eq!(config.listeners().len(), 1);
         assert_eq!(warnings.len(), 4, "{warnings:?}");
-        let first = "`listeners`, set in line 4 of server.properties, has repeated entries, which count once: \
+        let first = "`listeners`, set on line 4 of server.properties, has duplicate entries, which are ignored: \
                      PLAINTEXT://:9092,PLAINTEXT://:9092";
         assert!(warnings.iter().any(|warning| warning.contains(first)), "{warnings:?}");
     }
@@ -730,7 +730,7 @@ mod tests {
     fn quotes_are_part_of_a_value_and_said_to_be() {
         let Loaded { config, warnings } = from_file("log.dirs=\"/data\"").unwrap();
         assert_eq!(config.broker().log_dirs, ["\"/data\""]);
-        let warning = "`log.dirs`, set in line 1 of server.properties, is in quotes, which are part of its value";
+        let warning = "`log.dirs`, set on line 1 of server.properties, is quoted; the quotes become part of the value";
         assert_eq!(warnings, [warning]);
     }
 
@@ -743,8 +743,8 @@ mod tests {
             ..Sources::default()
         };
         let problems = Config::load(sources).unwrap_err().problems;
-        let places = "(process.roles is set by the variable KAFKA_CFG_PROCESS_ROLES; \
-                      controller.quorum.voters is set in line 3 of f)";
+        let places = "(process.roles is set by the variable KAFKA_CFG_PROCESS_ROLES; controller.quorum.voters is set \
+                      on line 3 of f)";
         assert!(problems[0].ends_with(places), "{problems:?}");
         assert!(problems[1].ends_with("(listeners is set on the command line)"), "{problems:?}");
     }

@@ -159,7 +159,9 @@ fn protocol_map(broker: &BrokerSettings, is_set: bool) -> Result<BTreeMap<String
     let mut map = BTreeMap::new();
     for entry in broker.listener_security_protocol_map.split(',').map(trim).filter(|entry| !entry.is_empty()) {
         let Some((name, protocol)) = entry.rsplit_once(':') else {
-            return Err(format!("Error parsing configuration property '{key}': no colon in '{entry}'"));
+            return Err(format!(
+                "Error parsing configuration property '{key}': expected NAME:PROTOCOL but got '{entry}'"
+            ));
         };
         let Some(known) = SecurityProtocol::from_name(trim(protocol)) else {
             let names = "PLAINTEXT, SSL, SASL_PLAINTEXT, SASL_SSL";

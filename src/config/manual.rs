@@ -9,20 +9,24 @@ const INTRODUCTION: &str = "\
 
 Generated from `src/config/table.rs`; do not edit.
 
-Ottla reads the settings of Apache Kafka 4.4 under their own names. A value comes from the strongest of these places:
+Ottla uses the same setting names as Apache Kafka 4.4, so you can start it with an existing `server.properties` file.
+Most settings that are specific to Ottla start with `ottla.`.
 
-1. dynamic setting of this broker (`kafka-configs.sh --entity-type brokers --entity-name <id>`),
-2. cluster-wide dynamic setting (`--entity-default`),
-3. command line (`--override key=value`),
-4. environment: `KAFKA_` (or `KAFKA_CFG_`) before the key in capitals, `_` for `.`, `__` for `_`, `___` for `-`,
-5. the file given with `--config`, Kafka's `server.properties` in UTF-8, Latin-1 or UTF-16,
-6. the default.
+If a setting is defined in more than one place, the first of these takes precedence:
 
-A value that is not allowed stops the start. A key that is unknown, or known and without effect here, is accepted with
-one line of warning, so that an existing file starts as it is.
+1. Dynamic per-broker configuration (`kafka-configs.sh --entity-type brokers --entity-name <id>`).
+2. Dynamic cluster-wide configuration (`--entity-default`).
+3. The command line (`--override key=value`).
+4. Environment variables. Prefix the uppercase name with `KAFKA_` or `KAFKA_CFG_`, and replace `.` with `_`, `_` with
+   `__`, and `-` with `___`. For example, `KAFKA_NUM_PARTITIONS` sets `num.partitions`.
+5. The configuration file (`--config`), encoded in UTF-8, Latin-1 or UTF-16.
+6. The default value.
 
-*Dynamic* says when a setting may change: `cluster` for one broker or all of them, `broker` for one broker, nothing for
-a restart.
+An invalid value fails startup. A setting that is unknown or has no effect in Ottla is accepted with a warning. In the
+tables, *No effect* marks the settings that Ottla ignores, and *In Ottla* describes a difference from Kafka.
+
+The *Dynamic* column shows whether a setting can be changed at runtime: `cluster` means per broker or cluster-wide, and
+`broker` means per broker only. If the column is empty, a change requires a restart.
 ";
 
 /// The text of `docs/reference/configuration.md`.
@@ -36,25 +40,33 @@ pub fn configuration_markdown() -> String {
         if row.section != section {
             section = row.section;
             text.push_str(&format!("\n## {section}\n\n"));
-            text.push_str("| Name | Type | Default | Valid | Dynamic | Effect |\n|---|---|---|---|---|---|\n");
+            text.push_str(
+                "| Name | Type | Default | Valid values | Dynamic | Description |\n|---|---|---|---|---|---|\n",
+            );
         }
         text.push_str(&line(row, dynamic(row.update)));
     }
-    text.push_str("\n## Topics\n\nAll of these may change while a topic is in use. ");
-    text.push_str("The broker's keys give the default.\n\n");
-    text.push_str("| Name | Type | Default | Valid | Keys of the broker | Effect |\n|---|---|---|---|---|---|\n");
+    text.push_str("\n## Topics\n\nAll topic settings can be changed at runtime. ");
+    text.push_str("If a topic does not set one, the broker setting under *Broker default* applies.\n\n");
+    text.push_str(
+        "| Name | Type | Default | Valid values | Broker default | Description |\n|---|---|---|---|---|---|\n",
+    );
     for row in TOPIC_ROWS {
         let keys: Vec<String> = row.synonyms.iter().map(|(key, _)| format!("`{key}`")).collect();
         text.push_str(&line(row, &keys.join(", ")));
     }
-    text.push_str("\n## Groups\n\nOf resource GROUP; the broker's key gives the default.\n\n");
-    text.push_str("| Name | Type | Default | Valid | Key of the broker | Effect |\n|---|---|---|---|---|---|\n");
+    text.push_str("\n## Groups\n\nThese settings apply to a single group (resource type GROUP). ");
+    text.push_str("If a group does not set one, the broker setting under *Broker default* applies.\n\n");
+    text.push_str(
+        "| Name | Type | Default | Valid values | Broker default | Description |\n|---|---|---|---|---|---|\n",
+    );
     for row in GROUP_ROWS {
         let keys: Vec<String> = row.synonyms.iter().map(|(key, _)| format!("`{key}`")).collect();
         text.push_str(&line(row, &keys.join(", ")));
     }
-    text.push_str("\n## Client metrics\n\nOf resource CLIENT_METRICS, one per subscription (KIP-714).\n\n");
-    text.push_str("| Name | Type | Default | Valid | Dynamic | Effect |\n|---|---|---|---|---|---|\n");
+    text.push_str("\n## Client metrics\n\nThese settings define a client metrics subscription ");
+    text.push_str("(resource type CLIENT_METRICS, KIP-714).\n\n");
+    text.push_str("| Name | Type | Default | Valid values | Dynamic | Description |\n|---|---|---|---|---|---|\n");
     for row in SUBSCRIPTION_ROWS {
         text.push_str(&line(row, dynamic(row.update)));
     }
@@ -81,7 +93,7 @@ fn line(row: &SettingRow, fifth: &str) -> String {
     let kind = row.kind.name().to_lowercase();
     let effect = match row.honoured {
         Honoured::Yes => row.help.to_owned(),
-        Honoured::Partly(what) => format!("{} *Partly: {what}.*", row.help),
+        Honoured::Partly(what) => format!("{} *In Ottla: {what}.*", row.help),
         Honoured::Ignored(why) => format!("{} *No effect: {why}.*", row.help),
     };
     format!("| `{}` | {kind} | {default} | {} | {fifth} | {effect} |\n", row.name, row.valid.allowed())
@@ -108,8 +120,8 @@ mod tests {
     #[test]
     fn a_line_says_what_matters() {
         let text = configuration_markdown();
-        let threads = "| `num.io.threads` | int | `8` | [1,...] | cluster | Threads that process requests in Kafka. \
-                       *No effect: tokio workers serve all requests.* |";
+        let threads = "| `num.io.threads` | int | `8` | [1,...] | cluster | The number of request handler threads. \
+                       *No effect: all work runs on a shared thread pool.* |";
         assert!(text.contains(threads));
         let retention = "| `retention.ms` | long | `604800000` | [-1,...] | `log.retention.ms`, \
                          `log.retention.minutes`, `log.retention.hours` |";

@@ -33,7 +33,7 @@ impl Origins {
     /// Where the value of `key` that `source` gives was written: `in line 3 of server.properties`.
     pub fn place(&self, key: &str, source: SettingSource) -> String {
         match (source, self.lines.get(key), self.variables.get(key)) {
-            (SettingSource::File, Some(line), _) => format!("in line {line} of {}", self.file),
+            (SettingSource::File, Some(line), _) => format!("on line {line} of {}", self.file),
             (SettingSource::Environment, _, Some(variable)) => format!("by the variable {variable}"),
             (SettingSource::Override, ..) => "on the command line".into(),
             _ => format!("in the {source}"),

@@ -21,7 +21,7 @@ pub fn parse(text: &str) -> Result<BTreeMap<String, PropertyEntry>, String> {
     while let Some((line, text)) = lines.logical() {
         let (key, value) = split(&text);
         let read = |part: &str| {
-            let hint = "in a path, write two backslashes for one";
+            let hint = "backslashes in a path must be doubled";
             unescape(part).map_err(|why| format!("line {line}: {key}: {why} ({hint})"))
         };
         entries.insert(read(key)?, PropertyEntry { value: read(value)?, line });
@@ -35,8 +35,8 @@ pub fn parse_settings(text: &str) -> Result<BTreeMap<String, PropertyEntry>, Str
     match entries.iter().find(|(key, _)| key.starts_with("-----")) {
         None => Ok(entries),
         Some((_, PropertyEntry { line, .. })) => Err(format!(
-            "line {line} is part of a text in PEM, and does not belong to a setting: end each line of that text but \
-             the last with a backslash"
+            "line {line} contains PEM data outside of a setting: end every line of a multi-line PEM value, except the \
+             last, with a backslash"
         )),
     }
 }
@@ -211,7 +211,7 @@ mod tests {
         check("path=C:\\\\logs\\tx\\q", &[("path", "C:\\logs\txq")]);
         check("a=\\u00e9\\ud83d\\ude00", &[("a", "é😀")]);
         check("a=é", &[("a", "é")]);
-        let why = "Malformed \\uxxxx encoding. (in a path, write two backslashes for one)";
+        let why = "Malformed \\uxxxx encoding. (backslashes in a path must be doubled)";
         assert_eq!(parse("a=1\nlog.dirs=C:\\users"), Err(format!("line 2: log.dirs: {why}")));
         assert_eq!(parse("a=\\u12"), Err(format!("line 1: a: {why}")));
     }
@@ -219,7 +219,7 @@ mod tests {
     #[test]
     fn lines_of_a_key_do_not_become_names_of_settings() {
         let why = parse_settings("a=-----BEGIN PRIVATE KEY-----\nc2VjcmV0\n-----END PRIVATE KEY-----").unwrap_err();
-        assert!(why.starts_with("line 3 is part of a text in PEM") && !why.contains("c2VjcmV0"), "{why}");
+        assert!(why.starts_with("line 3 contains PEM data") && !why.contains("c2VjcmV0"), "{why}");
     }
 
     #[test]

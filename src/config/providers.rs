@@ -48,7 +48,7 @@ pub struct KubernetesObject {
 }
 
 const PREFIX: &str = "config.providers";
-const NO_VALUE: &str = "there is no such value";
+const NO_VALUE: &str = "value not found";
 
 /// True for the settings of a provider, which stand in no table.
 pub(super) fn is_provider_key(name: &str) -> bool {
@@ -79,7 +79,7 @@ enum Provider {
 impl Provider {
     fn named(name: &str, settings: &BTreeMap<String, String>) -> Result<Provider, String> {
         let key = format!("{PREFIX}.{name}.class");
-        let class = settings.get(&key).ok_or_else(|| format!("{PREFIX} names {name}, and {key} is not set"))?.trim();
+        let class = settings.get(&key).ok_or_else(|| format!("{PREFIX} lists {name}, but {key} is not set"))?.trim();
         let parameter = |parameter: &str| settings.get(&format!("{PREFIX}.{name}.param.{parameter}"));
         let allowed = list(parameter("allowed.paths"));
         let separator = parameter("separator").map_or("\n", String::as_str).to_owned();
@@ -98,9 +98,9 @@ impl Provider {
             (_, Some("KubernetesConfigMapConfigProvider")) => Provider::Kubernetes { is_secret: false, separator },
             _ => {
                 return Err(format!(
-                    "{key}={class} is a Java class, which cannot be run here; FileConfigProvider, \
-                     DirectoryConfigProvider and EnvVarConfigProvider of org.apache.kafka.common.config.provider are \
-                     built in, and Strimzi's providers for Secrets and ConfigMaps"
+                    "{key}={class} is a Java class, which Ottla cannot load; use FileConfigProvider, \
+                     DirectoryConfigProvider or EnvVarConfigProvider from org.apache.kafka.common.config.provider, or \
+                     Strimzi's Secret or ConfigMap provider"
                 ));
             }
         })
@@ -178,7 +178,7 @@ impl Providers {
             Provider::Directory { .. } if key.contains('/') || key == ".." => None,
             Provider::Directory { allowed } => Some(self.machine.read(&within(path, allowed)?.join(key))?),
             Provider::Environment { allowed: Some(pattern) } if pattern.matches(key) != Some(true) => {
-                return Err("allowlist.pattern of the provider does not have it".into());
+                return Err("the variable does not match the provider's allowlist.pattern".into());
             }
             Provider::Environment { .. } => {
                 self.environment.iter().find(|(name, _)| name == key).map(|(_, value)| value.clone())
@@ -207,7 +207,7 @@ fn within<'a>(path: &'a str, allowed: &[String]) -> Result<&'a Path, String> {
     let climbs = path.components().any(|part| part == Component::ParentDir);
     match allowed.is_empty() || (!climbs && allowed.iter().any(|allowed| path.starts_with(allowed))) {
         true => Ok(path),
-        false => Err("allowed.paths of the provider does not have it".into()),
+        false => Err("the path is outside the provider's allowed.paths".into()),
     }
 }
 
@@ -300,11 +300,9 @@ mod tests {
     #[test]
     fn what_is_missing_is_named() {
         let refused = |settings: &[(&str, &str)]| load(settings).err().unwrap_or_default();
-        assert!(
-            refused(&[("broker.rack", "${env:NONE}")]).contains("broker.rack: ${env:NONE}: there is no such value")
-        );
+        assert!(refused(&[("broker.rack", "${env:NONE}")]).contains("broker.rack: ${env:NONE}: value not found"));
         assert!(refused(&[("broker.rack", "${file:/none:key}")]).contains("/none: not found"));
-        assert!(refused(&[("broker.rack", "${dir:/run/d:../x}")]).contains("no such value"));
+        assert!(refused(&[("broker.rack", "${dir:/run/d:../x}")]).contains("value not found"));
         let outside =
             [("config.providers.dir.param.allowed.paths", "/other"), ("broker.rack", "${dir:/run/d:password}")];
         assert!(refused(&outside).contains("allowed.paths"));

@@ -48,7 +48,7 @@ impl RegistryVariables {
         if written(LISTENER).or(unused.get("LISTENERS").copied()).is_none_or(|text| text.trim().is_empty()) {
             // Others may be meant for clients, such as SCHEMA_REGISTRY_URL.
             unused.retain(|name, _| SETTINGS.iter().any(|(known, _)| known == name));
-            found.warn_of(&unused, &format!("the schema registry is off without {PREFIX}LISTENERS or {LISTENER}"));
+            found.warn_of(&unused, &format!("the schema registry is disabled; set {PREFIX}LISTENERS or {LISTENER}"));
             return found;
         }
         for (name, key) in SETTINGS {
@@ -64,7 +64,7 @@ impl RegistryVariables {
         for (name, value) in &unused {
             found.demands.extend(demanded(name, value).iter().map(|demand| (format!("{PREFIX}{name}"), *demand)));
         }
-        found.warn_of(&unused, "the schema registry is part of the broker, and has its settings, users and TLS");
+        found.warn_of(&unused, "the built-in schema registry uses the broker's settings, users and TLS configuration");
         found
     }
 
@@ -74,12 +74,12 @@ impl RegistryVariables {
             let names = self.demands.iter().filter(|(_, demand)| *demand == protection).map(|(name, _)| name.as_str());
             let names = names.collect::<Vec<_>>().join(", ");
             let (what, remedy) = match protection {
-                Protection::Tls => ("TLS", "give a Kafka listener the protocol SSL or SASL_SSL"),
-                Protection::Login => ("logins", "give a Kafka listener SASL, or ssl.client.auth=required"),
-                Protection::Authorizer => ("rights", "set authorizer.class.name"),
+                Protection::Tls => ("TLS", "configure an SSL or SASL_SSL Kafka listener"),
+                Protection::Login => ("authentication", "enable SASL or ssl.client.auth=required on a Kafka listener"),
+                Protection::Authorizer => ("authorization", "set authorizer.class.name"),
             };
             (!names.is_empty() && !is_given(protection)).then(|| {
-                format!("{names}: the schema registry would have no {what}, which it takes from the broker: {remedy}")
+                format!("{names}: the schema registry inherits {what} from the broker, which has none; {remedy}")
             })
         };
         [Protection::Tls, Protection::Login, Protection::Authorizer].into_iter().filter_map(refusal).collect()
@@ -90,7 +90,7 @@ impl RegistryVariables {
         let encrypted = listeners.iter().find(|one| one.to_lowercase().starts_with("https:"));
         let chosen = encrypted.or(listeners.first()).copied().unwrap_or(value);
         if listeners.len() > 1 {
-            self.warnings.push(format!("{PREFIX}LISTENERS: the schema registry has one listener, {chosen}"));
+            self.warnings.push(format!("{PREFIX}LISTENERS: only one listener is supported; using {chosen}"));
         }
         chosen.to_owned()
     }
@@ -143,7 +143,7 @@ mod tests {
         let Loaded { config, warnings } = load(others, "").unwrap();
         assert_eq!((config.text("ottla.registry.listener"), warnings), (None, Vec::new()));
         let warnings = load("HOST_NAME=a MODE_MUTABILITY=maybe AUTHENTICATION_METHOD=BASIC", "").unwrap().warnings;
-        assert!(warnings.len() == 1 && warnings[0].contains("registry is off"), "{warnings:?}");
+        assert!(warnings.len() == 1 && warnings[0].contains("registry is disabled"), "{warnings:?}");
         assert!(load(&format!("{ON} AUTHENTICATION_METHOD=BASIC"), "ottla.registry.listener=").is_ok());
     }
 

@@ -57,13 +57,13 @@ pub fn voters(_name: &str, value: &SettingValue) -> Result<(), String> {
 pub fn broker_ids(name: &str, value: &SettingValue) -> Result<(), String> {
     let SettingValue::List(entries) = value else { return Ok(()) };
     let wrong = entries.iter().find(|entry| !entry.parse::<i32>().is_ok_and(|id| id >= 0));
-    wrong.map_or(Ok(()), |entry| Err(format!("{name} is a list of broker ids, and {entry:?} is none")))
+    wrong.map_or(Ok(()), |entry| Err(format!("invalid entry {entry:?} in {name}: expected a broker ID")))
 }
 
 pub fn confirmed_directory(name: &str, value: &SettingValue) -> Result<(), String> {
     match value {
         SettingValue::Text(text) if !["any", "none"].contains(&&**text) && KafkaUuid::parse(text).is_none() => {
-            Err(format!("{name} must be any, none, or the directory.id of a meta.properties"))
+            Err(format!("{name} must be any, none, or the directory.id from meta.properties"))
         }
         _ => Ok(()),
     }
@@ -172,7 +172,7 @@ fn parts(mut text: &str, units: &str) -> Option<i64> {
 pub fn web_address(name: &str, value: &SettingValue) -> Result<(), String> {
     match value {
         SettingValue::Text(text) if !text.is_empty() && HttpAddress::parse(text).is_none() => {
-            Err(invalid(name, value, "Expected {host}:{port}, such as localhost:8081, or nothing to turn it off"))
+            Err(invalid(name, value, "Expected {host}:{port}, such as localhost:8081, or empty to disable it"))
         }
         _ => Ok(()),
     }
@@ -182,7 +182,7 @@ pub fn web_address(name: &str, value: &SettingValue) -> Result<(), String> {
 pub fn web_url(name: &str, value: &SettingValue) -> Result<(), String> {
     match value {
         SettingValue::Text(text) if !text.is_empty() && PublicUrl::parse(text).is_none() => {
-            Err(invalid(name, value, "Expected a URL without a query, such as https://ops.example.com/kafka"))
+            Err(invalid(name, value, "Expected a URL without a query string, such as https://ops.example.com/kafka"))
         }
         _ => Ok(()),
     }
@@ -205,7 +205,7 @@ pub fn subject_strategy(name: &str, value: &SettingValue) -> Result<(), String> 
 pub fn metrics_listener(name: &str, value: &SettingValue) -> Result<(), String> {
     match value {
         SettingValue::Text(text) if !text.is_empty() && host_port(text).is_none() => {
-            Err(invalid(name, value, "Expected {host}:{port}, or nothing to turn metrics off"))
+            Err(invalid(name, value, "Expected {host}:{port}, or empty to disable metrics"))
         }
         _ => Ok(()),
     }

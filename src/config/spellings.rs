@@ -167,7 +167,7 @@ fn a_listener_has_the_same_value_as_the_broker() {
                 SOURCES.map(|(source, sources)| (source, in_force(sources(&key, &spelling)).unwrap())).to_vec();
             match plain.check_broker_dynamic(DynamicScope::Broker, &values) {
                 Ok(()) => configs.push(("kafka-configs", plain.with_dynamic(&BTreeMap::new(), &values))),
-                Err(why) => assert!(why.ends_with("it is read at a start"), "{why}"),
+                Err(why) => assert!(why.ends_with("it is read only at startup"), "{why}"),
             }
             for (source, config) in configs {
                 let found = typed(&config.on_listener("PLAINTEXT", None));

@@ -11,8 +11,8 @@ const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
 
 /// The refusal of `ottla.encrypt=true` on a node that has no root key.
-pub(super) const NO_ROOT_KEY: &str = "ottla.encrypt=true needs a root key. Set ottla.encryption.root.key on every \
-                                      node, for example to file:/etc/ottla/root.key, and restart them first";
+pub(super) const NO_ROOT_KEY: &str = "ottla.encrypt=true needs a root key. Set ottla.encryption.root.key on every node \
+                                      (for example, to file:/etc/ottla/root.key) and restart the nodes first";
 
 impl BrokerSettings {
     /// `ottla.encryption.root.key`; `None` if it is empty. Never log it: a command may contain a token.
@@ -40,7 +40,7 @@ pub fn misplaced_orders(given: impl Fn(&str) -> bool) -> Vec<String> {
         ("ottla.balance.once", "balance"),
         ("ottla.balance.once.replication.factor", "balance"),
     ];
-    let why = |(key, command)| format!("{key} counts only as a dynamic setting of all brokers: run `ottla {command}`");
+    let why = |(key, command)| format!("{key} is valid only as a cluster-wide dynamic setting; use `ottla {command}`");
     orders.into_iter().filter(|(key, _)| given(key)).map(why).collect()
 }
 
@@ -108,7 +108,7 @@ fn network(broker: &BrokerSettings) -> Vec<Demand> {
         ),
         (
             !(0..128 << 20).contains(&broker.ottla_memory_bytes),
-            "ottla.memory.bytes must be at least 134217728 (128 MiB), or -1 for the limit of the machine".into(),
+            "ottla.memory.bytes must be at least 134217728 (128 MiB), or -1 to use the host's limit".into(),
         ),
         (broker.max_connections_per_ip > 0 || !no_overrides, overrides.into()),
         (idle_ms < 0 || i64::from(delay_ms) < idle_ms, delay),
@@ -135,7 +135,7 @@ fn quorum(broker: &BrokerSettings) -> Vec<Demand> {
                  bootstrap controllers or controller.quorum.voters must contain a parseable set of controllers.";
     let found = !voters.is_empty() || !broker.controller_quorum_bootstrap_servers.is_empty();
     let both =
-        "ottla.initial.controllers founds a dynamic quorum, controller.quorum.voters is a static one: remove one";
+        "set either ottla.initial.controllers (dynamic quorum) or controller.quorum.voters (static quorum), not both";
     vec![
         (voters.is_empty() || broker.ottla_initial_controllers.is_empty(), both.into()),
         (voters.is_empty() || !has("controller") || voters.contains(&node), absent),

@@ -232,34 +232,35 @@ const COMPATIBILITY_LEVELS: &[&str] =
     &["NONE", "BACKWARD", "BACKWARD_TRANSITIVE", "FORWARD", "FORWARD_TRANSITIVE", "FULL", "FULL_TRANSITIVE"];
 const STRATEGY: Valid = Custom {
     check: rules::subject_strategy,
-    allowed: "TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy, with or without Confluent's package",
+    allowed: "TopicNameStrategy, RecordNameStrategy or TopicRecordNameStrategy, optionally as Confluent class names",
 };
 const THROTTLED: &str = "[partitionId]:[brokerId],... or *";
 
 // Why a setting has no effect.
-const THREADS: &str = "tokio workers serve all requests";
-const NO_KERBEROS: &str = "Kerberos is not built in";
-const OF_KAFKA: &str = "Kafka's own classes by name; another one ends the start";
-const OF_JAVA: &str = "the names that Java knows are accepted and change nothing; another one ends the start";
-const REFUSED: &str = "a class ends the start, because it cannot be run";
-const BY_FACTOR: &str = "a token is renewed by sasl.login.refresh.window.factor alone";
-const UNSIGNED: &str = "assertions are not made here, only read from sasl.oauthbearer.assertion.file";
-const NO_WARMUP: &str = "no task is warmed up, as in Kafka 4.4";
-const NO_JVM: &str = "classes of the JVM cannot be loaded";
-const SMALL_INDEX: &str = "there are no index files, but a small index makes the runs of a tiered topic small";
-const NO_SEGMENTS: &str = "logs are kept by the storage engine, without segments or indexes";
-const SYNCED: &str = "every acknowledgement is synced, see ottla.sync.before.ack";
-const NO_PURGATORY: &str = "a finished request leaves memory at once";
-const LOADED_IN_STEPS: &str = "transactions are loaded in steps of a fixed size";
-const METRICS: &str = "metrics are served over HTTP, see ottla.metrics.listener";
-const CONNECTING: &str = "connecting counts towards the timeout of the request";
-const METADATA_LOG: &str = "the metadata log is pruned by the quorum itself";
-const TIER_OWN: &str = "the tier is built in and takes no plugins, see ottla.tier.url";
-const TIER_POOLS: &str = "the tier has no pools of threads";
-const TIER_RATES: &str = "the tier's rates are not measured in windows";
+const THREADS: &str = "all work runs on a shared thread pool";
+const NO_KERBEROS: &str = "Kerberos is not supported";
+const OF_KAFKA: &str = "only Kafka's built-in classes are recognized; any other class fails startup";
+const OF_JAVA: &str = "standard Java names are accepted but have no effect; any other value fails startup";
+const REFUSED: &str = "Java classes cannot be loaded, so setting this fails startup";
+const BY_FACTOR: &str = "only sasl.login.refresh.window.factor determines when a token is refreshed";
+const UNSIGNED: &str = "assertions are not generated, only read from sasl.oauthbearer.assertion.file";
+const NO_WARMUP: &str = "warm-up tasks are not assigned, as in Kafka 4.4";
+const NO_JVM: &str = "Java classes cannot be loaded";
+const SMALL_INDEX: &str =
+    "there are no index files, but a small or dense index makes tiered topics upload less at a time";
+const NO_SEGMENTS: &str = "the storage engine does not use segment or index files";
+const SYNCED: &str = "records are synced to disk before they are acknowledged; see ottla.sync.before.ack";
+const NO_PURGATORY: &str = "completed requests are freed immediately";
+const LOADED_IN_STEPS: &str = "transaction state is loaded in fixed-size chunks";
+const METRICS: &str = "metrics are served over HTTP; see ottla.metrics.listener";
+const CONNECTING: &str = "connection setup is covered by the request timeout";
+const METADATA_LOG: &str = "the controller quorum snapshots and prunes the metadata log automatically";
+const TIER_OWN: &str = "tiered storage is built in and does not use plugins; see ottla.tier.url";
+const TIER_POOLS: &str = "tiered storage does not use dedicated thread pools";
+const TIER_RATES: &str = "tiered storage rate limits do not use sample windows";
 const CHECKED_WHEN_PRODUCED: Honoured =
-    Partly("checked when a batch is produced; stored records of any size are compacted and found by timestamp");
-const MOVES_MEASURED: &str = "moves are measured over eleven seconds";
+    Partly("enforced only on produce; compaction and timestamp lookups handle stored records of any size");
+const MOVES_MEASURED: &str = "the rate is always measured over 11 seconds";
 
 /// One row per broker key, in the order of the manual.
 pub static BROKER_ROWS: &[SettingRow] =
@@ -280,49 +281,50 @@ settings! {
 
     section "Log" {
         hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
-            "How long after startup retention is first applied. Up to the default, a shorter \
-             log.retention.check.interval.ms takes its place.";
+            "The delay after startup before the first retention check. If this is at most the default and \
+             log.retention.check.interval.ms is shorter, that interval is used instead.";
     }
     section "Disk health" {
         "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
-            "How long a read or write may take before its data directory counts as stalled, and its replicas give up \
-             leadership and leave the ISR; 0 disables the check.";
+            "How long a read or write may take before its data directory is considered stalled. Replicas in a stalled \
+             directory give up leadership and leave the ISR. 0 disables the check.";
         "ottla.scrub.bytes.per.second" ottla_scrub_bytes_per_second: i64 = "4194304", AtLeast(0), ClusterWide, Yes,
-            "The rate at which each data directory is read to find damage, and a quarter of it while clients use the \
-             disk; 0 disables the scrubber.";
+            "The rate at which the scrubber reads each data directory to detect corruption. It drops to a quarter \
+             while clients are using the disk. 0 disables the scrubber.";
         "ottla.scrub.interval.ms" ottla_scrub_interval_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The pause between two passes of the scrubber.";
+            "The delay between scrubber passes.";
     }
     section "Tiered storage" {
         "ottla.tier.restore.point.retention.ms" ottla_tier_restore_point_retention_ms: i64 = "-1", AtLeast(-1),
             ClusterWide, Yes,
-            "How long older restore points, and the objects that they need, are kept; at most a third of \
-             ottla.reclaim.delay.max.ms. With -1 it is that third, or six times ottla.tier.delete.delay.ms if that \
-             setting was lowered.";
+            "How long older restore points and the objects they reference are retained, capped at one third of \
+             ottla.reclaim.delay.max.ms. -1 uses that cap, or six times ottla.tier.delete.delay.ms if that setting is \
+             below its default.";
         "ottla.tier.metadata.runs" ottla_tier_metadata_runs: i32 = "8192", AtLeast(1), ClusterWide, Yes,
-            "How many runs of tiered partitions the cluster metadata lists, or two for each partition if that is \
-             more. Older runs are listed in the bucket.";
+            "The number of runs (ranges of uploaded batches) tracked in the cluster metadata, or two per tiered \
+             partition if that is greater. Older runs are indexed in the bucket.";
         "ottla.tier.sse" ottla_tier_sse: Option<String> = null, OneOf(&["AES256", "aws:kms", "aws:kms:dsse"]), ReadOnly,
-            Yes, "The server-side encryption that uploads to S3 request, for bucket policies that require it.";
+            Yes,
+            "The server-side encryption to request for S3 uploads. Set it if the bucket policy requires it.";
         "ottla.tier.sse.kms.key.id" ottla_tier_sse_kms_key_id: String = "", Any, ReadOnly, Yes,
-            "The ID or ARN of the KMS key for ottla.tier.sse, which then defaults to aws:kms; empty: the key that AWS \
-             manages.";
+            "The ID or ARN of the KMS key for server-side encryption. If set, ottla.tier.sse defaults to aws:kms. If \
+             empty, the AWS managed key is used.";
         "ottla.tier.azure.client.id" ottla_tier_azure_client_id: String = "", Any, ReadOnly, Yes,
-            "For the source instance on Azure: the client ID of a user-assigned managed identity.";
+            "The client ID of an Azure user-assigned managed identity. Used with ottla.tier.credentials=instance.";
     }
     section "Console" {
         "ottla.console.oidc.id.token.enable" ottla_console_oidc_id_token_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether the console takes the user from the ID token even if the access token is a JWT. With an opaque \
-             access token it always does.";
+            "Whether the console identifies the user from the ID token even when the access token is a JWT. The ID \
+             token is always used when the access token is opaque.";
     }
     section "Schema registry and REST proxy" {
         "ottla.rest.url" ottla_rest_url: String = "",
             Custom { check: rules::web_url, allowed: "a URL, or empty" }, ReadOnly, Yes,
-            "The URL of this node's REST proxy in links and in `base_uri`. Set it behind a load balancer. Empty: the \
-             host and scheme of the request.";
+            "The URL of this node's REST proxy, as returned in links and in `base_uri`. Set it when the proxy is \
+             behind a load balancer. If empty, the scheme and host of the request are used.";
         "ottla.rest.consumer.isolation.level" ottla_rest_consumer_isolation_level: String = "read_uncommitted",
             OneOfAnyCase(&["read_uncommitted", "read_committed"]), ReadOnly, Yes,
-            "The isolation level of a consumer instance that does not set `isolation.level`.";
+            "The isolation level for consumer instances that do not set `isolation.level`.";
     }
 }
 
@@ -334,31 +336,33 @@ settings! {
     section "Identity and listeners" {
         "process.roles" process_roles: Vec<String> = "broker,controller", NonEmptyListOf(&["broker", "controller"]),
             ReadOnly, Yes,
-            "The roles of this process: broker, controller or both.";
-        "node.id" node_id: i32 = "1", AtLeast(0), ReadOnly, Yes, "The number of this node in the cluster.";
-        "broker.id" broker_id: i32 = "1", Any, ReadOnly, Yes, "Older name of node.id; both must agree.";
+            "The roles of this node: broker, controller, or both.";
+        "node.id" node_id: i32 = "1", AtLeast(0), ReadOnly, Yes,
+            "The unique ID of this node in the cluster.";
+        "broker.id" broker_id: i32 = "1", Any, ReadOnly, Yes,
+            "The legacy name for node.id. If both are set, they must be equal.";
         "broker.rack" broker_rack: Option<String> = null, Any, ReadOnly, Yes,
-            "The rack this broker reports to clients.";
+            "The rack ID that this broker reports to clients.";
         "listeners" listeners: Vec<String> = "PLAINTEXT://:9092", DistinctNonEmpty, PerBroker,
-            Partly("read at a start; a running broker refuses another value"),
-            "Addresses to listen on, as NAME://host:port; an empty host means every interface.";
+            Partly("changes require a restart; dynamic updates are rejected"),
+            "The addresses to listen on, in the form NAME://host:port. An empty host binds to all interfaces.";
         "advertised.listeners" advertised_listeners: Option<Vec<String>> = null, DistinctNonEmpty, ReadOnly, Yes,
-            "Addresses that clients are told to connect to; without it, those of the listeners.";
+            "The addresses that clients are told to connect to. Defaults to the addresses in `listeners`.";
         "listener.security.protocol.map" listener_security_protocol_map: String = EACH_TO_ITSELF, Any, PerBroker,
-            Partly("read at a start"),
-            "Which security protocol each listener name speaks.";
+            Partly("changes require a restart"),
+            "The security protocol of each listener, as NAME:PROTOCOL pairs.";
         "inter.broker.listener.name" inter_broker_listener_name: Option<String> = null, Any, ReadOnly,
             Yes,
-            "The listener that brokers use among themselves.";
+            "The listener that carries inter-broker traffic.";
         "security.inter.broker.protocol" security_inter_broker_protocol: String = "PLAINTEXT", OneOf(PROTOCOLS),
             ReadOnly, Yes,
-            "The protocol between brokers when inter.broker.listener.name is not set.";
+            "The security protocol for inter-broker traffic if inter.broker.listener.name is not set.";
         "controller.listener.names" controller_listener_names: Vec<String> = "CONTROLLER", DistinctNonEmpty, ReadOnly,
             Yes,
-            "Listeners that serve the controller and not clients.";
+            "The listeners reserved for controller traffic. They do not serve regular clients.";
         "early.start.listeners" early_start_listeners: Option<Vec<String>> = null, Distinct, ReadOnly,
-            Ignored("no listener has to wait for an authorizer"),
-            "Listeners opened before the authorizer is ready.";
+            Ignored("listeners never need to wait for the authorizer"),
+            "The listeners to open before the authorizer is ready.";
         "controller.quorum.voters" controller_quorum_voters: Vec<String> = "",
             Custom { check: rules::voters, allowed: "{id}@{host}:{port},..." }, ReadOnly,
             Yes,
@@ -366,1247 +370,1280 @@ settings! {
         "controller.quorum.bootstrap.servers" controller_quorum_bootstrap_servers: Vec<String> = "",
             Custom { check: rules::bootstrap_servers, allowed: "{host}:{port},..." }, ReadOnly,
             Yes,
-            "Addresses at which the controller quorum is found.";
+            "The addresses used to discover the controller quorum.";
         "controller.quorum.auto.join.enable" controller_quorum_auto_join_enable: bool = "false", Any, ReadOnly,
             Yes,
-            "Whether a new controller joins the quorum by itself.";
+            "Whether a new controller joins the quorum automatically.";
         "controller.quorum.election.timeout.ms" controller_quorum_election_timeout_ms: i32 = "1000", AtLeast(0),
-            ReadOnly, Ignored("controller.quorum.fetch.timeout.ms sets the pace of elections"),
-            "How long a voter waits for a vote before it starts another election.";
+            ReadOnly, Ignored("controller.quorum.fetch.timeout.ms controls election timing"),
+            "How long a candidate waits for votes before it starts another election.";
         "controller.quorum.fetch.timeout.ms" controller_quorum_fetch_timeout_ms: i32 = "2000", AtLeast(0), ReadOnly,
             Yes,
-            "How long a voter goes without hearing the leader before it stands for election.";
+            "How long a voter can go without contact with the leader before it starts an election.";
         "controller.quorum.election.backoff.max.ms" controller_quorum_election_backoff_max_ms: i32 = "1000",
-            AtLeast(0), ReadOnly, Ignored("controller.quorum.fetch.timeout.ms sets the pace of elections"),
-            "Longest pause between two elections.";
+            AtLeast(0), ReadOnly, Ignored("controller.quorum.fetch.timeout.ms controls election timing"),
+            "The maximum backoff between elections.";
         "controller.quorum.append.linger.ms" controller_quorum_append_linger_ms: i32 = "25", AtLeast(0), ReadOnly,
-            Ignored("the controller writes at once; what arrives meanwhile is written together"),
-            "How long the leader collects records before it writes them.";
+            Ignored("the controller writes immediately, and batches the records that arrive during a write"),
+            "How long the quorum leader batches records before writing them.";
         "controller.quorum.request.timeout.ms" controller_quorum_request_timeout_ms: i32 = "2000", AtLeast(0),
-            ReadOnly, Ignored("the quorum waits 2 seconds for an answer, and 20 for that to a part of a snapshot"),
-            "How long a request between controllers may take.";
+            ReadOnly, Ignored("the timeout is fixed at 2 seconds, or 20 seconds for snapshot chunks"),
+            "The timeout for requests between controllers.";
         "controller.quorum.retry.backoff.ms" controller_quorum_retry_backoff_ms: i32 = "20", AtLeast(0), ReadOnly,
-            Ignored("the quorum repeats failed requests at its own pace"),
-            "Pause before a failed request between controllers is repeated.";
+            Ignored("the controller quorum uses its own retry intervals"),
+            "The delay before a failed request between controllers is retried.";
         "initial.broker.registration.timeout.ms" initial_broker_registration_timeout_ms: i32 = "60000", Any, ReadOnly,
             Yes,
-            "How long a starting broker tries to register with the controller.";
+            "How long a broker keeps trying to register with the controller at startup.";
         "broker.heartbeat.interval.ms" broker_heartbeat_interval_ms: i32 = "2000", Any, ReadOnly, Yes,
-            "Time between two heartbeats from broker to controller.";
+            "The interval at which a broker sends heartbeats to the controller.";
         "broker.session.timeout.ms" broker_session_timeout_ms: i32 = "9000", Any, ReadOnly, Yes,
-            "Silence after which the controller fences a broker.";
+            "How long the controller waits for a broker's heartbeat before fencing the broker.";
         hidden "unstable.api.versions.enable" unstable_api_versions_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether clients are told of versions of APIs that Kafka may still change.";
+            "Whether to advertise API versions that Kafka has not yet declared stable.";
         "controlled.shutdown.enable" controlled_shutdown_enable: bool = "true", Any, ReadOnly, Yes,
-            "Whether leadership moves away before a broker stops.";
+            "Whether a broker hands over partition leadership before it shuts down.";
         "config.providers" config_providers: Vec<String> = "", Distinct, ClusterWide,
             Yes,
-            "Sources of values written as ${provider:path:key}.";
+            "The config providers that resolve placeholders of the form ${provider:path:key}.";
     }
     section "Network and threads" {
         "num.network.threads" num_network_threads: i32 = "3", AtLeast(1), ClusterWide, Ignored(THREADS),
-            "Threads that read and write sockets in Kafka.";
+            "The number of threads for network I/O.";
         "num.io.threads" num_io_threads: i32 = "8", AtLeast(1), ClusterWide, Ignored(THREADS),
-            "Threads that process requests in Kafka.";
+            "The number of request handler threads.";
         "background.threads" background_threads: i32 = "10", AtLeast(1), ClusterWide, Ignored(THREADS),
-            "Threads for background work in Kafka.";
+            "The number of threads for background tasks.";
         "queued.max.requests" queued_max_requests: i32 = "500", AtLeast(1), ReadOnly,
-            Ignored("each connection is held back by itself"),
-            "Requests waiting for a thread before sockets are no longer read.";
+            Ignored("backpressure is applied per connection"),
+            "The number of queued requests at which the broker stops reading from sockets.";
         "queued.max.request.bytes" queued_max_request_bytes: i64 = "-1", Any, ReadOnly,
-            Partly("without it the limit is 512 MiB, or less with little memory; Kafka then has none"),
-            "Bytes of requests in progress above which further large requests are not read.";
+            Partly("if not set, the limit is 512 MiB, or less when memory is low, whereas Kafka has no limit"),
+            "The total size of in-flight requests above which the broker stops reading large requests.";
         "socket.send.buffer.bytes" socket_send_buffer_bytes: i32 = "102400", Any, ReadOnly,
-            Ignored("the kernel sizes socket buffers"),
-            "SO_SNDBUF of client connections; -1 leaves it to the system.";
+            Ignored("the kernel sizes socket buffers automatically"),
+            "The send buffer size (SO_SNDBUF) for client connections. -1 uses the OS default.";
         "socket.receive.buffer.bytes" socket_receive_buffer_bytes: i32 = "102400", Any, ReadOnly,
-            Ignored("the kernel sizes socket buffers"),
-            "SO_RCVBUF of client connections; -1 leaves it to the system.";
+            Ignored("the kernel sizes socket buffers automatically"),
+            "The receive buffer size (SO_RCVBUF) for client connections. -1 uses the OS default.";
         "socket.request.max.bytes" socket_request_max_bytes: i32 = "104857600", AtLeast(1), ReadOnly, Yes,
-            "Largest request accepted, in bytes.";
+            "The maximum size of a request.";
         "socket.listen.backlog.size" socket_listen_backlog_size: i32 = "50", AtLeast(1), ReadOnly,
-            Ignored("the runtime chooses the backlog"),
-            "Connections waiting to be accepted.";
+            Ignored("the backlog size is chosen automatically"),
+            "The maximum number of connections waiting to be accepted.";
         "max.connections" max_connections: i32 = "2147483647", AtLeast(0), ClusterWide, Yes,
-            "Most connections to this broker.";
+            "The maximum number of open connections to this broker.";
         "max.connections.per.ip" max_connections_per_ip: i32 = "2147483647", AtLeast(0), ClusterWide,
             Yes,
-            "Most connections from one address.";
+            "The maximum number of open connections from a single IP address.";
         "max.connections.per.ip.overrides" max_connections_per_ip_overrides: String = "",
             Custom { check: rules::connections_per_ip, allowed: "{address}:{count},..." }, ClusterWide, Yes,
-            "Exceptions to max.connections.per.ip, as address:count.";
+            "Per-address overrides for max.connections.per.ip, as address:count pairs.";
         "max.connection.creation.rate" max_connection_creation_rate: i32 = "2147483647", AtLeast(0), ClusterWide,
             Yes,
-            "Most new connections in a second.";
+            "The maximum number of new connections per second.";
         "connections.max.idle.ms" connections_max_idle_ms: i64 = "600000", Any, ReadOnly, Yes,
-            "Idle time after which a connection is closed.";
+            "How long a connection can be idle before it is closed.";
         "connection.failed.authentication.delay.ms" connection_failed_authentication_delay_ms: i32 = "100",
             AtLeast(0), ReadOnly, Yes,
-            "Delay before a connection that failed to authenticate is closed.";
+            "The delay before a connection is closed after failed authentication.";
         "request.timeout.ms" request_timeout_ms: i32 = "30000", Any, ReadOnly,
-            Partly("bounds how long a change of metadata is waited for"),
-            "How long this broker waits for an answer it asked for.";
+            Partly("mainly limits how long a request waits for a metadata change"),
+            "How long this broker waits for responses to its own requests.";
         "socket.connection.setup.timeout.ms" socket_connection_setup_timeout_ms: i64 = "10000", Any, ReadOnly,
             Ignored(CONNECTING),
-            "How long connecting to another broker may take at first.";
+            "The initial timeout for connecting to another broker.";
         "socket.connection.setup.timeout.max.ms" socket_connection_setup_timeout_max_ms: i64 = "30000", Any, ReadOnly,
             Ignored(CONNECTING),
-            "How long connecting to another broker may take after failures.";
+            "The maximum timeout for connecting to another broker after repeated failures.";
         "connections.max.reauth.ms" connections_max_reauth_ms: i64 = "0", Any, ReadOnly, Yes,
-            "Longest session before a SASL client must authenticate again; 0 means no limit.";
+            "The maximum session lifetime before a SASL client must reauthenticate. 0 means no limit.";
         "sasl.server.max.receive.size" sasl_server_max_receive_size: i32 = "524288", Any, ReadOnly,
             Yes,
-            "Largest SASL message accepted, in bytes.";
+            "The maximum size of a SASL message, in bytes.";
     }
     section "Topics and messages" {
         "num.partitions" num_partitions: i32 = "1", AtLeast(1), ReadOnly, Yes,
-            "Partitions of a new topic that does not ask for a number.";
+            "The partition count for new topics that do not specify one.";
         "default.replication.factor" default_replication_factor: i32 = "1", Any, ReadOnly, Yes,
-            "Replicas of a new topic that does not ask for a number.";
+            "The replication factor for new topics that do not specify one.";
         "auto.create.topics.enable" auto_create_topics_enable: bool = "true", Any, ReadOnly, Yes,
-            "Whether asking for metadata of an unknown topic creates it.";
+            "Whether a metadata request for a nonexistent topic creates that topic.";
         "delete.topic.enable" delete_topic_enable: bool = "true", Any, ReadOnly, Yes,
-            "Whether topics may be deleted.";
+            "Whether topics can be deleted.";
         "create.topic.policy.class.name" create_topic_policy_class_name: Option<ClassName> = null, Any, ReadOnly,
             Partly(REFUSED),
-            "A class that judges new topics.";
+            "A Java class that validates topic creation requests.";
         "alter.config.policy.class.name" alter_config_policy_class_name: Option<ClassName> = null, Any, ReadOnly,
             Partly(REFUSED),
-            "A class that judges changes of settings.";
+            "A Java class that validates configuration changes.";
         "message.max.bytes" message_max_bytes: i32 = "1048588", AtLeast(0), ClusterWide, Yes,
-            "Largest record batch accepted, in bytes, compressed.";
+            "The maximum size of a record batch, after compression.";
         "max.decompressed.message.bytes" max_decompressed_message_bytes: i32 = "2147483639", Between(1, 2147483639),
             ClusterWide, CHECKED_WHEN_PRODUCED,
-            "Largest record accepted in a compressed batch, in bytes, decompressed.";
+            "The maximum decompressed size of a single record in a compressed batch.";
         "compression.type" compression_type: CompressionType = "producer", OneOf(COMPRESSIONS), ClusterWide, Yes,
-            "How batches are stored; producer keeps what was sent.";
+            "The compression codec for stored batches. `producer` keeps the codec that the producer used.";
         "compression.gzip.level" compression_gzip_level: i32 = "-1",
             Custom { check: rules::gzip_level, allowed: "[1,...,9] or -1" }, ClusterWide, Yes,
-            "Level of gzip when the broker compresses.";
+            "The level used when the broker compresses batches with gzip.";
         "compression.lz4.level" compression_lz4_level: i32 = "9", Between(1, 17), ClusterWide, Yes,
-            "Level of lz4 when the broker compresses.";
+            "The level used when the broker compresses batches with lz4.";
         "compression.zstd.level" compression_zstd_level: i32 = "3", Between(-131072, 22), ClusterWide, Yes,
-            "Level of zstd when the broker compresses.";
+            "The level used when the broker compresses batches with zstd.";
         "min.insync.replicas" min_insync_replicas: i32 = "1", AtLeast(1), ClusterWide, Yes,
-            "In-sync replicas needed to accept a record sent with acks=all; never more than the replicas there are.";
+            "The number of in-sync replicas required to accept a write with acks=all. The effective value is capped at \
+             the replication factor.";
         "unclean.leader.election.enable" unclean_leader_election_enable: bool = "false", Any, ClusterWide,
             Yes,
-            "Whether a replica out of sync may lead when no other is left.";
+            "Whether an out-of-sync replica can become leader when no in-sync replica is available. This can lose \
+             data.";
         "log.message.timestamp.type" log_message_timestamp_type: TimestampType = "CreateTime", OneOf(TIMESTAMPS),
             ClusterWide, Yes,
-            "Whose clock stamps a record: the producer's or the broker's.";
+            "Whether record timestamps are set by the producer (CreateTime) or by the broker (LogAppendTime).";
         "log.message.timestamp.before.max.ms" log_message_timestamp_before_max_ms: i64 = "9223372036854775807",
             AtLeast(0), ClusterWide, Yes,
-            "How far behind the broker's clock a record's timestamp may be.";
+            "How far a record's timestamp may be behind the broker's clock.";
         "log.message.timestamp.after.max.ms" log_message_timestamp_after_max_ms: i64 = "3600000", AtLeast(0),
             ClusterWide, Yes,
-            "How far ahead of the broker's clock a record's timestamp may be.";
+            "How far a record's timestamp may be ahead of the broker's clock.";
         "max.request.partition.size.limit" max_request_partition_size_limit: i32 = "2000", AtLeast(1), ReadOnly, Yes,
-            "Most partitions described in one answer.";
+            "The maximum number of partitions described in one response.";
         "fetch.max.bytes" fetch_max_bytes: i32 = "57671680", AtLeast(1024), ReadOnly, Yes,
-            "Most bytes returned to one fetch.";
+            "The maximum amount of data returned in one fetch response.";
         "max.incremental.fetch.session.cache.slots" max_incremental_fetch_session_cache_slots: i32 = "1000",
             AtLeast(0), ReadOnly, Yes,
-            "Incremental fetch sessions kept.";
+            "The maximum number of cached incremental fetch sessions.";
     }
     section "Log" {
         "log.dir" log_dir: Option<Vec<String>> = null, DistinctNonEmpty, ReadOnly, Yes,
-            "Data directory, when log.dirs is not set.";
-        "log.dirs" log_dirs: Vec<String> = "./ottla-data", DistinctNonEmpty, ReadOnly, Yes, "Data directories.";
+            "The data directory, used if log.dirs is not set.";
+        "log.dirs" log_dirs: Vec<String> = "./ottla-data", DistinctNonEmpty, ReadOnly, Yes,
+            "The data directories, separated by commas.";
         "cordoned.log.dirs" cordoned_log_dirs: Vec<String> = "", Distinct, PerBroker, Yes,
-            "Data directories that take no new replicas.";
+            "The data directories in which no new replicas are placed.";
         "log.segment.bytes" log_segment_bytes: i32 = "1073741824", AtLeast(1048576), ClusterWide,
-            Partly("bounds the size of a batch, how much of a compacted log is active, and how much waits for the \
-                    tier"),
-            "Size of a log segment.";
+            Partly("there are no segment files; this limits the batch size, the active part of a compacted log, and \
+                    the data awaiting upload to tiered storage"),
+            "The maximum size of a log segment.";
         "log.roll.ms" log_roll_ms: Option<i64> = null, Any, ClusterWide,
-            Partly("bounds the time that records stored together may span"),
-            "Age at which a segment is closed; falls to log.roll.hours.";
+            Partly("there are no segment files; this limits the time span of records that are stored together"),
+            "The age at which a log segment is rolled. Defaults to log.roll.hours.";
         "log.roll.hours" log_roll_hours: i32 = "168", AtLeast(1), ReadOnly,
-            Partly("bounds the time that records stored together may span"),
-            "Age at which a segment is closed, in hours.";
+            Partly("there are no segment files; this limits the time span of records that are stored together"),
+            "The age at which a log segment is rolled, in hours.";
         "log.roll.jitter.ms" log_roll_jitter_ms: Option<i64> = null, Any, ClusterWide, Ignored(NO_SEGMENTS),
-            "Random part of the age at which a segment is closed; falls to log.roll.jitter.hours.";
+            "The maximum random jitter applied to the segment roll time. Defaults to log.roll.jitter.hours.";
         "log.roll.jitter.hours" log_roll_jitter_hours: i32 = "0", AtLeast(0), ReadOnly, Ignored(NO_SEGMENTS),
-            "Random part of the age at which a segment is closed, in hours.";
+            "The maximum random jitter applied to the segment roll time, in hours.";
         "log.retention.ms" log_retention_ms: Option<i64> = null, Any, ClusterWide, Yes,
-            "Age after which records are deleted, -1 for never; falls to log.retention.minutes.";
+            "How long records are retained before they are deleted. -1 means no time limit. Defaults to \
+             log.retention.minutes.";
         "log.retention.minutes" log_retention_minutes: Option<i32> = null, Any, ReadOnly, Yes,
-            "Age after which records are deleted, in minutes; falls to log.retention.hours.";
+            "How long records are retained, in minutes. Defaults to log.retention.hours.";
         "log.retention.hours" log_retention_hours: i32 = "168", Any, ReadOnly, Yes,
-            "Age after which records are deleted, in hours.";
+            "How long records are retained, in hours.";
         "log.retention.bytes" log_retention_bytes: i64 = "-1", Any, ClusterWide, Yes,
-            "Size above which a partition loses its oldest records; -1 for no limit.";
+            "The partition size above which the oldest records are deleted. -1 means no size limit.";
         "log.retention.check.interval.ms" log_retention_check_interval_ms: i64 = "300000", AtLeast(1), ReadOnly, Yes,
-            "Time between two passes of retention.";
+            "The interval between retention checks.";
         "log.cleanup.policy" log_cleanup_policy: CleanupPolicy = "delete", ListOf(&["compact", "delete"]),
             ClusterWide, Yes,
-            "What happens to old records: delete, compact, both, or nothing.";
+            "How old records are cleaned up: `delete`, `compact`, or both. An empty list disables cleanup.";
         "log.index.size.max.bytes" log_index_size_max_bytes: i32 = "10485760", AtLeast(4), ClusterWide,
             Partly(SMALL_INDEX),
-            "Size of an offset index.";
+            "The maximum size of a segment's offset index.";
         "log.index.interval.bytes" log_index_interval_bytes: i32 = "4096", AtLeast(0), ClusterWide,
             Partly(SMALL_INDEX),
-            "Bytes of log between two index entries.";
+            "The amount of log data between offset index entries.";
         "log.flush.interval.messages" log_flush_interval_messages: i64 = "9223372036854775807", AtLeast(1),
             ClusterWide, Ignored(SYNCED),
-            "Records after which a log is flushed to disk.";
+            "The number of records after which a log is flushed to disk.";
         "log.flush.interval.ms" log_flush_interval_ms: Option<i64> = null, Any, ClusterWide, Ignored(SYNCED),
-            "Time after which a log is flushed to disk; falls to log.flush.scheduler.interval.ms.";
+            "The time after which a log is flushed to disk. Defaults to log.flush.scheduler.interval.ms.";
         "log.flush.scheduler.interval.ms" log_flush_scheduler_interval_ms: i64 = "9223372036854775807", Any, ReadOnly,
             Ignored(SYNCED),
-            "How often Kafka looks for logs to flush.";
+            "The interval between checks for logs to flush.";
         "log.flush.offset.checkpoint.interval.ms" log_flush_offset_checkpoint_interval_ms: i32 = "60000", AtLeast(0),
-            ReadOnly, Ignored("offsets are stored with the records"),
-            "How often Kafka writes the recovery point of its logs.";
+            ReadOnly, Ignored("offsets are stored with the records, so no checkpoint is needed"),
+            "The interval between checkpoints of log recovery points.";
         "log.flush.start.offset.checkpoint.interval.ms" log_flush_start_offset_checkpoint_interval_ms: i32 = "60000",
-            AtLeast(0), ReadOnly, Ignored("offsets are stored with the records"),
-            "How often Kafka writes the start offset of its logs.";
+            AtLeast(0), ReadOnly, Ignored("offsets are stored with the records, so no checkpoint is needed"),
+            "The interval between checkpoints of log start offsets.";
         "log.segment.delete.delay.ms" log_segment_delete_delay_ms: i64 = "60000", AtLeast(0), ClusterWide,
             Ignored(NO_SEGMENTS),
-            "Time between forgetting a segment and deleting its files.";
+            "The delay before the files of a deleted segment are removed from disk.";
         "log.preallocate" log_preallocate: bool = "false", Any, ClusterWide, Ignored(NO_SEGMENTS),
-            "Whether the file of a segment is created at full size.";
+            "Whether segment files are preallocated to their full size.";
         "num.recovery.threads.per.data.dir" num_recovery_threads_per_data_dir: i32 = "2", AtLeast(1), ClusterWide,
-            Ignored("a start recovers no logs"),
-            "Threads that recover logs at start.";
+            Ignored("logs do not need recovery at startup"),
+            "The number of threads that recover each data directory at startup.";
         "log.dir.failure.timeout.ms" log_dir_failure_timeout_ms: i64 = "30000", AtLeast(1), ReadOnly,
-            Ignored("every heartbeat names the failed directories, without a time limit"),
-            "How long a broker with a failed directory tries to tell the controller.";
+            Ignored("failed directories are reported in every heartbeat, with no time limit"),
+            "How long a broker keeps trying to report a failed data directory to the controller.";
         "num.replica.alter.log.dirs.threads" num_replica_alter_log_dirs_threads: Option<i32> = null, Any, ReadOnly,
             Yes,
-            "Threads that move replicas between directories.";
+            "The number of threads that move replicas between data directories.";
     }
-    section "Cleaner" {
+    section "Log compaction" {
         "log.cleaner.enable" log_cleaner_enable: bool = "true", Any, ReadOnly, Yes,
-            "Whether compaction runs.";
+            "Whether log compaction is enabled.";
         "log.cleaner.threads" log_cleaner_threads: i32 = "1", AtLeast(0), ClusterWide, Yes,
-            "Threads that compact logs.";
+            "The number of log compaction threads.";
         "log.cleaner.io.max.bytes.per.second" log_cleaner_io_max_bytes_per_second: f64 = "1.7976931348623157E308",
             Any, ClusterWide, Yes,
-            "Limit of disk traffic caused by compaction.";
+            "The rate limit for disk I/O by log compaction.";
         "log.cleaner.dedupe.buffer.size" log_cleaner_dedupe_buffer_size: i64 = "134217728", Any, ClusterWide,
             Yes,
-            "Memory for the keys seen by compaction, over all its threads.";
+            "The memory that log compaction uses to deduplicate keys, in bytes, shared by all its threads.";
         "log.cleaner.io.buffer.size" log_cleaner_io_buffer_size: i32 = "524288", AtLeast(0), ClusterWide,
-            Ignored("a log is compacted in steps of 1 MiB"),
-            "Memory for the disk buffers of compaction.";
+            Ignored("logs are compacted in 1 MiB chunks"),
+            "The memory for log compaction's I/O buffers, in bytes.";
         "log.cleaner.io.buffer.load.factor" log_cleaner_io_buffer_load_factor: f64 = "0.9", Any, ClusterWide,
             Yes,
-            "How full the table of keys may become.";
+            "The maximum load factor of the hash table that log compaction uses to deduplicate keys.";
         "log.cleaner.backoff.ms" log_cleaner_backoff_ms: i64 = "15000", AtLeast(0), ClusterWide, Yes,
-            "Pause when there is nothing to compact.";
+            "How long the log cleaner waits when there is nothing to compact.";
         "log.cleaner.min.cleanable.ratio" log_cleaner_min_cleanable_ratio: f64 = "0.5", Ratio, ClusterWide,
             Yes,
-            "Share of uncompacted bytes from which a log is compacted.";
+            "The fraction of a log that must be dirty (not yet compacted) before the log is compacted.";
         "log.cleaner.delete.retention.ms" log_cleaner_delete_retention_ms: i64 = "86400000", AtLeast(0), ClusterWide,
             Yes,
-            "How long the mark of a deleted key is kept.";
+            "How long tombstones are retained in a compacted log.";
         "log.cleaner.min.compaction.lag.ms" log_cleaner_min_compaction_lag_ms: i64 = "0", AtLeast(0), ClusterWide,
             Yes,
-            "How long a record is safe from compaction.";
+            "The minimum age of a record before it can be compacted.";
         "log.cleaner.max.compaction.lag.ms" log_cleaner_max_compaction_lag_ms: i64 = "9223372036854775807",
             AtLeast(1), ClusterWide, Yes,
-            "How long a record may stay uncompacted.";
+            "The maximum time a record can remain uncompacted.";
     }
     section "Replication" {
         "num.replica.fetchers" num_replica_fetchers: i32 = "1", AtLeast(1), ClusterWide, Yes,
-            "Threads that copy from each other broker.";
+            "The number of replica fetchers per source broker.";
         "replica.lag.time.max.ms" replica_lag_time_max_ms: i64 = "30000", Any, ReadOnly, Yes,
-            "How long a follower may lag before it leaves the in-sync replicas.";
+            "How long a follower can lag behind the leader before it is removed from the ISR.";
         "replica.fetch.max.bytes" replica_fetch_max_bytes: i32 = "1048576", AtLeast(0), ReadOnly, Yes,
-            "Bytes that a follower asks for per partition.";
+            "The maximum amount of data a follower requests per partition.";
         "replica.fetch.response.max.bytes" replica_fetch_response_max_bytes: i32 = "10485760", AtLeast(0), ReadOnly,
             Yes,
-            "Bytes that a follower asks for in one fetch.";
+            "The maximum amount of data a follower requests in one fetch.";
         "replica.fetch.min.bytes" replica_fetch_min_bytes: i32 = "1", Any, ReadOnly, Yes,
-            "Bytes that a follower waits for.";
+            "The minimum amount of data a follower's fetch request waits for.";
         "replica.fetch.wait.max.ms" replica_fetch_wait_max_ms: i32 = "500", Any, ReadOnly, Yes,
-            "How long a follower waits for these bytes.";
+            "How long a follower's fetch request waits for replica.fetch.min.bytes of data.";
         "replica.fetch.backoff.ms" replica_fetch_backoff_ms: i32 = "1000", AtLeast(0), ReadOnly, Yes,
-            "Pause of a follower after a failed fetch.";
+            "The delay before a follower retries a failed fetch.";
         "replica.socket.timeout.ms" replica_socket_timeout_ms: i32 = "30000", Any, ReadOnly, Yes,
-            "How long a follower waits for an answer.";
+            "How long a follower waits for a response from the leader.";
         "replica.socket.receive.buffer.bytes" replica_socket_receive_buffer_bytes: i32 = "65536", Any, ReadOnly,
-            Ignored("the system sizes the buffers of connections between brokers"),
-            "SO_RCVBUF of a follower's connection.";
+            Ignored("the kernel sizes socket buffers automatically"),
+            "The receive buffer size (SO_RCVBUF) for replication connections.";
         "replica.high.watermark.checkpoint.interval.ms" replica_high_watermark_checkpoint_interval_ms: i64 = "5000",
-            Any, ReadOnly, Ignored("the high watermark is written with the records"),
-            "How often the high watermark is written to disk.";
+            Any, ReadOnly, Ignored("the high watermark is stored with the records, so no checkpoint is needed"),
+            "The interval between high watermark checkpoints.";
         "replica.selector.class" replica_selector_class: Option<String> = null, Any, ReadOnly,
-            Partly("org.apache.kafka.common.replica.RackAwareReplicaSelector by name; another class is not looked for"),
-            "A class that chooses the replica a consumer reads from.";
+            Partly("only org.apache.kafka.common.replica.RackAwareReplicaSelector is recognized; other classes are \
+                    ignored"),
+            "The class that selects which replica a consumer fetches from.";
         "auto.leader.rebalance.enable" auto_leader_rebalance_enable: bool = "true", Any, ReadOnly, Yes,
-            "Whether leadership returns to the preferred replica by itself.";
+            "Whether leadership moves back to the preferred replica automatically.";
         "leader.imbalance.check.interval.seconds" leader_imbalance_check_interval_seconds: i64 = "300", AtLeast(1),
             ReadOnly, Yes,
-            "How often the balance of leaders is checked.";
+            "The interval between checks for partitions that are not led by their preferred replica.";
         "controller.socket.timeout.ms" controller_socket_timeout_ms: i32 = "30000", Any, ReadOnly,
             Ignored("requests between brokers and the active controller time out after 5 seconds"),
-            "How long a request between broker and controller may take.";
+            "The timeout for requests between a broker and the controller.";
         "fetch.purgatory.purge.interval.requests" fetch_purgatory_purge_interval_requests: i32 = "1000", Any,
             ReadOnly, Ignored(NO_PURGATORY),
-            "Finished fetches kept in memory until they are swept.";
+            "The number of completed fetch requests between purges of the purgatory.";
         "producer.purgatory.purge.interval.requests" producer_purgatory_purge_interval_requests: i32 = "1000", Any,
             ReadOnly, Ignored(NO_PURGATORY),
-            "Finished produce requests kept in memory until they are swept.";
+            "The number of completed produce requests between purges of the purgatory.";
         "delete.records.purgatory.purge.interval.requests"
             delete_records_purgatory_purge_interval_requests: i32 = "1", Any, ReadOnly, Ignored(NO_PURGATORY),
-            "Finished record deletions kept in memory until they are swept.";
+            "The number of completed DeleteRecords requests between purges of the purgatory.";
         "follower.fetch.last.tiered.offset.enable" follower_fetch_last_tiered_offset_enable: bool = "false", Any,
             ClusterWide, Yes,
-            "Whether a new follower starts at the end of the tiered part.";
+            "Whether a new follower starts replicating after the last offset in tiered storage.";
         hidden "leader.replication.throttled.rate" leader_replication_throttled_rate: i64 = "9223372036854775807",
             AtLeast(0), ClusterWide, Yes,
-            "Limit in bytes a second for throttled replicas read from this broker.";
+            "The rate limit for throttled replication from this broker, in bytes per second.";
         hidden "follower.replication.throttled.rate" follower_replication_throttled_rate: i64 = "9223372036854775807",
             AtLeast(0), ClusterWide, Yes,
-            "Limit in bytes a second for throttled replicas copied to this broker.";
+            "The rate limit for throttled replication to this broker, in bytes per second.";
         hidden "replica.alter.log.dirs.io.max.bytes.per.second"
             replica_alter_log_dirs_io_max_bytes_per_second: i64 = "9223372036854775807", AtLeast(0), ClusterWide,
             Yes,
-            "Limit in bytes a second for moves between directories.";
+            "The rate limit for moving replicas between data directories.";
     }
     section "Groups and offsets" {
         "offsets.topic.replication.factor" offsets_topic_replication_factor: i16 = "3", AtLeast(1), ReadOnly, Yes,
-            "Replicas of __consumer_offsets; unless set, no more than there are brokers.";
+            "The replication factor of __consumer_offsets. Unless set explicitly, it is capped at the number of \
+             brokers.";
         "offsets.topic.num.partitions" offsets_topic_num_partitions: i32 = "50", AtLeast(1), ReadOnly, Yes,
-            "Partitions of __consumer_offsets.";
+            "The partition count of __consumer_offsets.";
         "offsets.topic.segment.bytes" offsets_topic_segment_bytes: i32 = "104857600", AtLeast(1), ReadOnly,
-            Partly("bounds the size of a batch, and how much of a compacted log is active"),
-            "Size of a segment of __consumer_offsets.";
+            Partly("there are no segment files; this limits the batch size and the active part of the compacted log"),
+            "The segment size of __consumer_offsets.";
         "offsets.topic.compression.codec" offsets_topic_compression_codec: i32 = "0", Between(0, 4), ReadOnly, Yes,
-            "Codec of __consumer_offsets: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd. A group's state must fit one batch, \
-             so large groups need one.";
+            "The compression codec of __consumer_offsets: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd). A \
+             group's state must fit in one batch, so large groups need compression.";
         "offsets.load.buffer.size" offsets_load_buffer_size: i32 = "5242880", AtLeast(1), ReadOnly,
-            Ignored("groups are loaded in steps of a fixed size"),
-            "Bytes read at once when groups are loaded.";
+            Ignored("groups are loaded in fixed-size chunks"),
+            "The read buffer size for loading groups and offsets, in bytes.";
         "offsets.commit.timeout.ms" offsets_commit_timeout_ms: i32 = "5000", AtLeast(1), ReadOnly, Yes,
-            "How long an offset commit waits for its replicas.";
+            "How long an offset commit waits for replication.";
         "offsets.retention.minutes" offsets_retention_minutes: i32 = "10080", AtLeast(1), ReadOnly, Yes,
-            "How long the offsets of an empty group are kept.";
+            "How long committed offsets are retained after a group becomes empty.";
         "offsets.retention.check.interval.ms" offsets_retention_check_interval_ms: i64 = "600000", AtLeast(1),
             ReadOnly, Yes,
-            "Time between two searches for expired offsets.";
+            "The interval between checks for expired offsets.";
         "offset.metadata.max.bytes" offset_metadata_max_bytes: i32 = "4096", Any, ReadOnly, Yes,
-            "Most bytes of text stored beside an offset.";
+            "The maximum size of the metadata string in an offset commit.";
         "group.initial.rebalance.delay.ms" group_initial_rebalance_delay_ms: i32 = "3000", Any, ReadOnly, Yes,
-            "How long an empty classic group waits for more members.";
+            "How long an empty classic group waits for more members to join before its first rebalance.";
         "group.min.session.timeout.ms" group_min_session_timeout_ms: i32 = "6000", Any, ReadOnly, Yes,
-            "Shortest session timeout a classic member may ask for.";
+            "The minimum session timeout that a member of a classic group can request.";
         "group.max.session.timeout.ms" group_max_session_timeout_ms: i32 = "1800000", Any, ReadOnly, Yes,
-            "Longest session timeout a classic member may ask for.";
+            "The maximum session timeout that a member of a classic group can request.";
         "group.max.size" group_max_size: i32 = "2147483647", AtLeast(1), ReadOnly, Yes,
-            "Most members of a classic group.";
+            "The maximum number of members in a classic group.";
         "group.coordinator.rebalance.protocols"
             group_coordinator_rebalance_protocols: Vec<String> = "classic,consumer,streams",
             NonEmptyListOf(GROUP_TYPES), ReadOnly, Yes,
-            "Types of group that are served, if group.version and streams.version allow them; `classic` and `share` \
-             always are.";
+            "The enabled group types, subject to the group.version and streams.version features. `classic` and `share` \
+             are enabled whether or not they are listed.";
         "group.coordinator.threads" group_coordinator_threads: i32 = "4", AtLeast(1), ReadOnly, Ignored(THREADS),
-            "Threads that run groups.";
+            "The number of group coordinator threads.";
         "group.coordinator.background.threads" group_coordinator_background_threads: i32 = "2", AtLeast(1), ReadOnly,
             Ignored(THREADS),
-            "Threads that compute assignments.";
+            "The number of threads that compute group assignments.";
         "group.coordinator.append.linger.ms" group_coordinator_append_linger_ms: i32 = "-1", AtLeast(-1), ReadOnly,
-            Ignored("records of groups are written at once"),
-            "How long records of groups are collected; -1 adapts to the load.";
+            Ignored("group records are written immediately"),
+            "How long the group coordinator batches records before writing them. -1 adapts to the load.";
         "group.coordinator.cached.buffer.max.bytes" group_coordinator_cached_buffer_max_bytes: i32 = "1048588",
-            AtLeast(524288), ClusterWide, Ignored("no append buffers are kept"),
-            "Largest append buffer kept for reuse.";
+            AtLeast(524288), ClusterWide, Ignored("append buffers are not cached"),
+            "The maximum size of an append buffer that the group coordinator reuses.";
         "group.consumer.session.timeout.ms" group_consumer_session_timeout_ms: i32 = "45000", AtLeast(1), ReadOnly,
             Yes,
-            "Silence after which a member of a consumer group is removed.";
+            "How long a consumer group member can go without a heartbeat before it is removed.";
         "group.consumer.min.session.timeout.ms" group_consumer_min_session_timeout_ms: i32 = "45000", AtLeast(1),
             ReadOnly, Yes,
-            "Shortest session timeout a consumer group may set.";
+            "The minimum session timeout that can be configured for a consumer group.";
         "group.consumer.max.session.timeout.ms" group_consumer_max_session_timeout_ms: i32 = "60000", AtLeast(1),
             ReadOnly, Yes,
-            "Longest session timeout a consumer group may set.";
+            "The maximum session timeout that can be configured for a consumer group.";
         "group.consumer.heartbeat.interval.ms" group_consumer_heartbeat_interval_ms: i32 = "5000", AtLeast(1),
             ReadOnly, Yes,
-            "Heartbeat interval given to members of consumer groups.";
+            "The interval at which consumer group members are told to send heartbeats.";
         "group.consumer.min.heartbeat.interval.ms" group_consumer_min_heartbeat_interval_ms: i32 = "5000", AtLeast(1),
             ReadOnly, Yes,
-            "Shortest heartbeat interval a consumer group may set.";
+            "The minimum heartbeat interval that can be configured for a consumer group.";
         "group.consumer.max.heartbeat.interval.ms" group_consumer_max_heartbeat_interval_ms: i32 = "15000",
             AtLeast(1), ReadOnly, Yes,
-            "Longest heartbeat interval a consumer group may set.";
+            "The maximum heartbeat interval that can be configured for a consumer group.";
         "group.consumer.max.size" group_consumer_max_size: i32 = "2147483647", AtLeast(1), ReadOnly,
             Yes,
-            "Most members of a consumer group.";
+            "The maximum number of members in a consumer group.";
         "group.consumer.assignors" group_consumer_assignors: Vec<String> = "uniform,range", DistinctNonEmpty,
             ReadOnly, Yes,
-            "Assignors of consumer groups; the first is the default.";
+            "The server-side assignors available to consumer groups. The first is the default.";
         "group.consumer.migration.policy" group_consumer_migration_policy: String = "bidirectional",
             OneOfAnyCase(MIGRATIONS), ReadOnly, Yes,
-            "Which conversions between classic and consumer groups are made.";
+            "The directions in which a group can be converted between the classic and consumer protocols.";
         "group.consumer.assignment.interval.ms" group_consumer_assignment_interval_ms: i32 = "1000", AtLeast(0),
             ClusterWide, Yes,
-            "Shortest time between two assignments of a consumer group.";
+            "The minimum time between assignment computations for a consumer group.";
         "group.share.session.timeout.ms" group_share_session_timeout_ms: i32 = "45000", AtLeast(1), ReadOnly,
             Yes,
-            "Silence after which a member of a share group is removed.";
+            "How long a share group member can go without a heartbeat before it is removed.";
         "group.share.heartbeat.interval.ms" group_share_heartbeat_interval_ms: i32 = "5000", AtLeast(1), ReadOnly,
             Yes,
-            "Heartbeat interval given to members of share groups.";
+            "The interval at which share group members are told to send heartbeats.";
         "group.share.max.size" group_share_max_size: i32 = "200", Between(1, 1000), ReadOnly, Yes,
-            "Most members of a share group.";
+            "The maximum number of members in a share group.";
         "group.share.max.share.sessions" group_share_max_share_sessions: i32 = "2000", AtLeast(1), ReadOnly,
             Yes,
-            "Share sessions kept.";
+            "The maximum number of share sessions on a broker.";
         "group.share.assignors" group_share_assignors: Vec<String> = "simple", DistinctNonEmpty, ReadOnly,
-            Ignored("there is one assignor, simple"),
-            "Assignors of share groups.";
+            Ignored("the `simple` assignor is always used"),
+            "The assignor for share groups.";
         "group.share.assignment.interval.ms" group_share_assignment_interval_ms: i32 = "1000", AtLeast(0),
             ClusterWide, Yes,
-            "Shortest time between two assignments of a share group.";
+            "The minimum time between assignment computations for a share group.";
         "group.share.delivery.count.limit" group_share_delivery_count_limit: i32 = "5", Between(2, 10), ReadOnly,
             Yes,
-            "How often a record is delivered before it is given up.";
+            "The maximum number of times a record is delivered to a share group.";
         "group.share.record.lock.duration.ms" group_share_record_lock_duration_ms: i32 = "30000",
             Between(1000, 3600000), ReadOnly, Yes,
-            "How long a record is locked for the consumer that has it.";
+            "How long a share consumer holds the lock on a record it has acquired.";
         "group.share.min.record.lock.duration.ms" group_share_min_record_lock_duration_ms: i32 = "15000",
             Between(1000, 30000), ReadOnly, Yes,
-            "Shortest lock a share group may set.";
+            "The minimum record lock duration that can be configured for a share group.";
         "group.share.max.record.lock.duration.ms" group_share_max_record_lock_duration_ms: i32 = "60000",
             Between(30000, 3600000), ReadOnly, Yes,
-            "Longest lock a share group may set.";
+            "The maximum record lock duration that can be configured for a share group.";
         "group.share.partition.max.record.locks" group_share_partition_max_record_locks: i32 = "2000",
             Between(100, 10000), ReadOnly, Yes,
-            "Most records of a partition locked at once.";
+            "The maximum number of records that a share group can have locked in one partition.";
         "share.coordinator.state.topic.num.partitions" share_coordinator_state_topic_num_partitions: i32 = "50",
             AtLeast(1), ReadOnly, Yes,
-            "Partitions of __share_group_state.";
+            "The partition count of __share_group_state.";
         "share.coordinator.state.topic.replication.factor"
             share_coordinator_state_topic_replication_factor: i16 = "3", AtLeast(1), ReadOnly, Yes,
-            "Replicas of __share_group_state.";
+            "The replication factor of __share_group_state.";
         "share.coordinator.state.topic.min.isr" share_coordinator_state_topic_min_isr: i16 = "2", AtLeast(1),
             ReadOnly, Yes,
-            "In-sync replicas that __share_group_state needs.";
+            "The min.insync.replicas value of __share_group_state.";
         "share.coordinator.snapshot.update.records.per.snapshot"
             share_coordinator_snapshot_update_records_per_snapshot: i32 = "500", Between(0, 500), ReadOnly,
             Yes,
-            "Changes of share state between two snapshots of it.";
+            "The number of share state updates written between snapshots.";
         "group.streams.session.timeout.ms" group_streams_session_timeout_ms: i32 = "45000", AtLeast(1), ReadOnly,
             Yes,
-            "Silence after which a member of a streams group is removed.";
+            "How long a streams group member can go without a heartbeat before it is removed.";
         "group.streams.heartbeat.interval.ms" group_streams_heartbeat_interval_ms: i32 = "5000", AtLeast(1), ReadOnly,
             Yes,
-            "Heartbeat interval given to members of streams groups.";
+            "The interval at which streams group members are told to send heartbeats.";
         "group.streams.max.size" group_streams_max_size: i32 = "2147483647", AtLeast(1), ReadOnly,
             Yes,
-            "Most members of a streams group.";
+            "The maximum number of members in a streams group.";
         "group.streams.num.standby.replicas" group_streams_num_standby_replicas: i32 = "0", AtLeast(0), ReadOnly,
             Yes,
-            "Standby tasks of each stateful task.";
+            "How many standby copies of each stateful task are maintained.";
         "group.streams.max.standby.replicas" group_streams_max_standby_replicas: i32 = "2", AtLeast(0), ReadOnly,
             Yes,
-            "Most standby tasks a streams group may set.";
+            "The maximum number of standby replicas that can be configured for a streams group.";
         "group.streams.initial.rebalance.delay.ms" group_streams_initial_rebalance_delay_ms: i32 = "3000", AtLeast(0),
             ReadOnly, Yes,
-            "How long an empty streams group waits for more members.";
+            "How long an empty streams group waits for more members to join before its first rebalance.";
         "group.streams.assignment.interval.ms" group_streams_assignment_interval_ms: i32 = "1000", AtLeast(0),
             ClusterWide, Yes,
-            "Shortest time between two assignments of a streams group.";
+            "The minimum time between assignment computations for a streams group.";
         "group.consumer.min.assignment.interval.ms"
             group_consumer_min_assignment_interval_ms: i32 = "0", AtLeast(0), ReadOnly, Yes,
-            "Shortest assignment interval a consumer group may set.";
+            "The minimum assignment interval that can be configured for a consumer group.";
         "group.consumer.max.assignment.interval.ms"
             group_consumer_max_assignment_interval_ms: i32 = "15000", AtLeast(0), ReadOnly, Yes,
-            "Longest assignment interval a consumer group may set.";
+            "The maximum assignment interval that can be configured for a consumer group.";
         "group.share.min.session.timeout.ms" group_share_min_session_timeout_ms: i32 = "45000", AtLeast(1), ReadOnly,
             Yes,
-            "Shortest session timeout a share group may set.";
+            "The minimum session timeout that can be configured for a share group.";
         "group.share.max.session.timeout.ms" group_share_max_session_timeout_ms: i32 = "60000", AtLeast(1), ReadOnly,
             Yes,
-            "Longest session timeout a share group may set.";
+            "The maximum session timeout that can be configured for a share group.";
         "group.share.min.heartbeat.interval.ms"
             group_share_min_heartbeat_interval_ms: i32 = "5000", AtLeast(1), ReadOnly, Yes,
-            "Shortest heartbeat interval a share group may set.";
+            "The minimum heartbeat interval that can be configured for a share group.";
         "group.share.max.heartbeat.interval.ms"
             group_share_max_heartbeat_interval_ms: i32 = "15000", AtLeast(1), ReadOnly, Yes,
-            "Longest heartbeat interval a share group may set.";
+            "The maximum heartbeat interval that can be configured for a share group.";
         "group.share.min.assignment.interval.ms"
             group_share_min_assignment_interval_ms: i32 = "0", AtLeast(0), ReadOnly, Yes,
-            "Shortest assignment interval a share group may set.";
+            "The minimum assignment interval that can be configured for a share group.";
         "group.share.max.assignment.interval.ms"
             group_share_max_assignment_interval_ms: i32 = "15000", AtLeast(0), ReadOnly, Yes,
-            "Longest assignment interval a share group may set.";
+            "The maximum assignment interval that can be configured for a share group.";
         "group.share.min.delivery.count.limit"
             group_share_min_delivery_count_limit: i32 = "2", Between(2, 5), ReadOnly, Yes,
-            "Fewest deliveries a share group may allow a record.";
+            "The lowest delivery count limit that can be configured for a share group.";
         "group.share.max.delivery.count.limit"
             group_share_max_delivery_count_limit: i32 = "10", Between(5, 25), ReadOnly, Yes,
-            "Most deliveries a share group may allow a record.";
+            "The highest delivery count limit that can be configured for a share group.";
         "group.share.min.partition.max.record.locks"
             group_share_min_partition_max_record_locks: i32 = "100", Between(100, 2000), ReadOnly, Yes,
-            "Smallest number of locked records a share group may set.";
+            "The lowest per-partition record lock limit that can be configured for a share group.";
         "group.share.max.partition.max.record.locks"
             group_share_max_partition_max_record_locks: i32 = "4000", Between(2000, 10000),
             ReadOnly, Yes,
-            "Largest number of locked records a share group may set.";
+            "The highest per-partition record lock limit that can be configured for a share group.";
         "group.streams.min.session.timeout.ms"
             group_streams_min_session_timeout_ms: i32 = "45000", AtLeast(1), ReadOnly, Yes,
-            "Shortest session timeout a streams group may set.";
+            "The minimum session timeout that can be configured for a streams group.";
         "group.streams.max.session.timeout.ms"
             group_streams_max_session_timeout_ms: i32 = "60000", AtLeast(1), ReadOnly, Yes,
-            "Longest session timeout a streams group may set.";
+            "The maximum session timeout that can be configured for a streams group.";
         "group.streams.min.heartbeat.interval.ms"
             group_streams_min_heartbeat_interval_ms: i32 = "5000", AtLeast(1), ReadOnly, Yes,
-            "Shortest heartbeat interval a streams group may set.";
+            "The minimum heartbeat interval that can be configured for a streams group.";
         "group.streams.max.heartbeat.interval.ms"
             group_streams_max_heartbeat_interval_ms: i32 = "15000", AtLeast(1), ReadOnly, Yes,
-            "Longest heartbeat interval a streams group may set.";
+            "The maximum heartbeat interval that can be configured for a streams group.";
         "group.streams.min.assignment.interval.ms"
             group_streams_min_assignment_interval_ms: i32 = "0", AtLeast(0), ReadOnly, Yes,
-            "Shortest assignment interval a streams group may set.";
+            "The minimum assignment interval that can be configured for a streams group.";
         "group.streams.max.assignment.interval.ms"
             group_streams_max_assignment_interval_ms: i32 = "15000", AtLeast(0), ReadOnly, Yes,
-            "Longest assignment interval a streams group may set.";
+            "The maximum assignment interval that can be configured for a streams group.";
         "errors.deadletterqueue.auto.create.topics.enable"
             errors_deadletterqueue_auto_create_topics_enable: bool = "false", Any, ClusterWide, Yes,
-            "Whether the dead-letter topic of a share group is created when it is missing.";
+            "Whether a share group's dead-letter topic is created automatically if it does not exist.";
         "errors.deadletterqueue.topic.name.prefix"
             errors_deadletterqueue_topic_name_prefix: String = "dlq.", Any, ClusterWide, Yes,
-            "What the name of a dead-letter topic must begin with.";
+            "The required prefix for dead-letter topic names.";
         "group.streams.assignors" group_streams_assignors: Vec<String> = "sticky", DistinctNonEmpty, ReadOnly,
             Yes,
-            "Assignors of streams groups; the first is the default.";
+            "The task assignors available to streams groups. The first is the default.";
         "group.streams.rack.aware.assignment.tags"
             group_streams_rack_aware_assignment_tags: Vec<String> = "", Distinct, ReadOnly, Yes,
-            "Client tags over which standby tasks are spread.";
+            "The client tags used to spread standby tasks across racks.";
         "group.streams.topology.description.plugin.class"
             group_streams_topology_description_plugin_class: Option<ClassName> = null, Any, ReadOnly, Ignored(NO_JVM),
-            "A class that stores the topologies of streams groups.";
+            "A Java class that stores the topology descriptions of streams groups.";
         hidden "group.streams.task.offset.interval.ms"
             group_streams_task_offset_interval_ms: i32 = "60000", AtLeast(1), ReadOnly, Yes,
-            "How often members of streams groups report how far they have restored tasks.";
+            "The interval at which members of a streams group report the restore progress of their tasks.";
         hidden "group.streams.min.task.offset.interval.ms"
             group_streams_min_task_offset_interval_ms: i32 = "15000", AtLeast(1), ReadOnly, Yes,
-            "Shortest interval of such reports a streams group may set.";
+            "The minimum task offset reporting interval that can be configured for a streams group.";
         hidden "group.streams.num.warmup.replicas"
             group_streams_num_warmup_replicas: i32 = "2", AtLeast(0), ReadOnly, Ignored(NO_WARMUP),
-            "Most warm-up tasks of a streams group.";
+            "The maximum number of warm-up tasks in a streams group.";
         hidden "group.streams.max.warmup.replicas"
             group_streams_max_warmup_replicas: i32 = "20", AtLeast(0), ReadOnly, Yes,
-            "Most warm-up tasks a streams group may set.";
+            "The maximum number of warm-up tasks that can be configured for a streams group.";
         hidden "group.streams.acceptable.recovery.lag"
             group_streams_acceptable_recovery_lag: i64 = "10000", AtLeast(0), ReadOnly, Yes,
-            "How far behind a task may be to count as restored, in offsets.";
+            "The maximum lag, in offsets, at which a task is considered caught up.";
         hidden "share.coordinator.cold.partition.snapshot.interval.ms"
             share_coordinator_cold_partition_snapshot_interval_ms: i32 = "300000", AtLeast(1), ReadOnly, Yes,
-            "Age after which the state of a share partition that does not change is written again.";
+            "The interval at which the state of an idle share partition is snapshotted again.";
         hidden "share.coordinator.state.topic.prune.interval.ms"
             share_coordinator_state_topic_prune_interval_ms: i32 = "300000", AtLeast(1), ReadOnly, Yes,
-            "Time between two deletions of share state that newer records replace.";
+            "The interval at which superseded records are deleted from __share_group_state.";
         "share.coordinator.append.linger.ms" share_coordinator_append_linger_ms: i32 = "-1", AtLeast(-1), ReadOnly,
-            Ignored("share state is written at once"),
-            "How long the share coordinator collects records before it writes them.";
+            Ignored("share state is written immediately"),
+            "How long the share coordinator batches records before writing them.";
         "share.coordinator.cached.buffer.max.bytes"
             share_coordinator_cached_buffer_max_bytes: i32 = "1048588", AtLeast(524288),
-            ClusterWide, Ignored("no append buffers are kept"),
-            "Largest append buffer the share coordinator keeps for reuse.";
+            ClusterWide, Ignored("append buffers are not cached"),
+            "The maximum size of an append buffer that the share coordinator reuses.";
         "share.coordinator.load.buffer.size"
             share_coordinator_load_buffer_size: i32 = "5242880", AtLeast(1), ReadOnly,
-            Ignored("share state is loaded in steps of a fixed size"),
-            "Bytes read at a time while share state is loaded.";
+            Ignored("share state is loaded in fixed-size chunks"),
+            "The read buffer size for loading share state, in bytes.";
         "share.coordinator.state.topic.compression.codec"
             share_coordinator_state_topic_compression_codec: i32 = "0", Between(0, 4), ReadOnly, Yes,
-            "Codec of __share_group_state: 0 none, 1 gzip, 2 snappy, 3 lz4, 4 zstd.";
+            "The compression codec of __share_group_state: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd).";
         "share.coordinator.state.topic.segment.bytes"
             share_coordinator_state_topic_segment_bytes: i32 = "104857600", AtLeast(1), ReadOnly, Yes,
-            "Size of a segment of __share_group_state.";
+            "The segment size of __share_group_state.";
         "share.coordinator.threads" share_coordinator_threads: i32 = "1", AtLeast(1), ReadOnly, Ignored(THREADS),
-            "Threads of the share coordinator in Kafka.";
+            "The number of share coordinator threads.";
         "share.coordinator.write.timeout.ms" share_coordinator_write_timeout_ms: i32 = "5000", AtLeast(1), ReadOnly,
             Yes,
-            "How long the share coordinator waits for a write.";
+            "How long the share coordinator waits for a write to complete.";
         "share.fetch.purgatory.purge.interval.requests"
             share_fetch_purgatory_purge_interval_requests: i32 = "1000", Any, ReadOnly, Ignored(NO_PURGATORY),
-            "Finished share fetches kept before they are swept.";
+            "The number of completed share fetch requests between purges of the purgatory.";
     }
     section "Transactions" {
         "transaction.state.log.replication.factor" transaction_state_log_replication_factor: i16 = "3", AtLeast(1),
             ReadOnly, Yes,
-            "Replicas of __transaction_state; unless set, no more than there are brokers.";
+            "The replication factor of __transaction_state. Unless set explicitly, it is capped at the number of \
+             brokers.";
         "transaction.state.log.min.isr" transaction_state_log_min_isr: i32 = "2", AtLeast(1), ReadOnly,
             Yes,
-            "In-sync replicas that __transaction_state needs.";
+            "The min.insync.replicas value of __transaction_state.";
         "transaction.state.log.num.partitions" transaction_state_log_num_partitions: i32 = "50", AtLeast(1), ReadOnly,
             Yes,
-            "Partitions of __transaction_state.";
+            "The partition count of __transaction_state.";
         "transaction.state.log.segment.bytes" transaction_state_log_segment_bytes: i32 = "104857600", AtLeast(1),
             ReadOnly, Yes,
-            "Size of a segment of __transaction_state.";
+            "The segment size of __transaction_state.";
         "transaction.state.log.load.buffer.size" transaction_state_log_load_buffer_size: i32 = "5242880", AtLeast(1),
             ReadOnly, Ignored(LOADED_IN_STEPS),
-            "Bytes read at once when transactions are loaded.";
+            "The read buffer size for loading transaction state, in bytes.";
         "transaction.max.timeout.ms" transaction_max_timeout_ms: i32 = "900000", AtLeast(1), ReadOnly,
             Yes,
-            "Longest timeout a transactional producer may ask for.";
+            "The maximum transaction timeout that a producer can request.";
         "transactional.id.expiration.ms" transactional_id_expiration_ms: i32 = "604800000", AtLeast(1), ReadOnly,
             Yes,
-            "Disuse after which a transactional id is forgotten.";
+            "How long a transactional ID can be inactive before it expires.";
         "transaction.abort.timed.out.transaction.cleanup.interval.ms"
             transaction_abort_timed_out_transaction_cleanup_interval_ms: i32 = "10000", AtLeast(1), ReadOnly,
             Yes,
-            "Time between two searches for transactions out of time.";
+            "The interval between checks for timed-out transactions to abort.";
         "transaction.remove.expired.transaction.cleanup.interval.ms"
             transaction_remove_expired_transaction_cleanup_interval_ms: i32 = "3600000", AtLeast(1), ReadOnly,
             Yes,
-            "Time between two searches for transactional ids in disuse.";
+            "The interval between checks for expired transactional IDs.";
         "transaction.partition.verification.enable" transaction_partition_verification_enable: bool = "true", Any,
             ClusterWide, Yes,
-            "Whether a transactional write is checked against its coordinator.";
+            "Whether transactional writes are verified with the transaction coordinator before they are appended.";
         "transaction.two.phase.commit.enable" transaction_two_phase_commit_enable: bool = "false", Any, ReadOnly,
             Yes,
-            "Whether producers may take part in two-phase commits, which have no timeout.";
+            "Whether producers can take part in two-phase commits. Such transactions never time out.";
         "producer.id.expiration.ms" producer_id_expiration_ms: i32 = "86400000", AtLeast(1), ClusterWide, Yes,
-            "Disuse after which the sequence numbers of a producer are forgotten.";
+            "How long a producer ID can be inactive before its sequence numbers are discarded.";
         hidden "producer.id.expiration.check.interval.ms" producer_id_expiration_check_interval_ms: i32 = "600000",
             AtLeast(1), ReadOnly, Yes,
-            "Time between two searches for producers in disuse.";
+            "The interval between checks for expired producer IDs.";
         "add.partitions.to.txn.retry.backoff.ms" add_partitions_to_txn_retry_backoff_ms: i32 = "20", AtLeast(1),
             ReadOnly, Yes,
-            "Longest pause before another broker is asked again to add a partition to a busy transaction.";
+            "The maximum backoff between attempts to add a partition to a transaction after a CONCURRENT_TRANSACTIONS \
+             error.";
         "add.partitions.to.txn.retry.backoff.max.ms" add_partitions_to_txn_retry_backoff_max_ms: i32 = "100",
             AtLeast(0), ReadOnly, Yes,
-            "How long a partition waits to be added to a busy transaction.";
+            "The total time spent retrying to add a partition to a transaction after a CONCURRENT_TRANSACTIONS error.";
     }
     section "Security" {
         "authorizer.class.name" authorizer_class_name: String = "", Any, ReadOnly, Partly(OF_KAFKA),
-            "The class that decides who may do what.";
+            "The authorizer that enforces ACLs. If empty, authorization is disabled.";
         hidden "super.users" super_users: String = "", Any, ReadOnly, Yes,
-            "Principals that may do everything, separated by semicolons.";
+            "The principals that are authorized for all operations, separated by semicolons.";
         hidden "allow.everyone.if.no.acl.found" allow_everyone_if_no_acl_found: bool = "false", Any, ReadOnly,
             Yes,
-            "Whether a resource without rules is open to all.";
+            "Whether all principals can access a resource that has no ACLs.";
         "principal.builder.class" principal_builder_class: ClassName = PRINCIPAL_BUILDER, Any, PerBroker,
             Partly(OF_KAFKA),
-            "The class that names who is at the other end of a connection.";
+            "The class that determines the principal of a connection.";
         "sasl.enabled.mechanisms" sasl_enabled_mechanisms: Vec<String> = "GSSAPI", Distinct, PerBroker,
-            Partly("PLAIN, SCRAM-SHA-256, SCRAM-SHA-512, OAUTHBEARER"),
-            "SASL mechanisms offered to clients.";
+            Partly("only PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER are supported"),
+            "The SASL mechanisms offered to clients.";
         "sasl.mechanism.inter.broker.protocol" sasl_mechanism_inter_broker_protocol: String = "GSSAPI", Any,
             PerBroker, Yes,
-            "SASL mechanism between brokers.";
+            "The SASL mechanism for inter-broker connections.";
         "sasl.mechanism.controller.protocol" sasl_mechanism_controller_protocol: String = "GSSAPI", Any, ReadOnly,
             Yes,
-            "SASL mechanism towards controllers.";
+            "The SASL mechanism for connections to controllers.";
         "sasl.jaas.config" sasl_jaas_config: Option<Password> = null, Any, PerBroker,
-            Partly("PLAIN, SCRAM and OAUTHBEARER"),
-            "Login modules with their credentials.";
+            Partly("only the PLAIN, SCRAM and OAUTHBEARER login modules are supported"),
+            "The JAAS login modules and their options, including credentials.";
         "sasl.server.callback.handler.class" sasl_server_callback_handler_class: Option<ClassName> = null, Any,
             ReadOnly, Partly(OF_KAFKA),
-            "The class that checks SASL credentials.";
+            "The callback handler class that verifies SASL credentials.";
         "sasl.kerberos.service.name" sasl_kerberos_service_name: Option<String> = null, Any, PerBroker,
             Ignored(NO_KERBEROS),
-            "Kerberos name of the service.";
+            "The broker's Kerberos service name.";
         "sasl.oauthbearer.jwks.endpoint.url" sasl_oauthbearer_jwks_endpoint_url: Option<String> = null, Any, ReadOnly,
             Yes,
-            "Where the keys of the token provider are found.";
+            "The URL of the identity provider's JSON Web Key Set (JWKS), used to verify token signatures.";
         "sasl.oauthbearer.expected.audience" sasl_oauthbearer_expected_audience: Vec<String> = "", Distinct, ReadOnly,
             Yes,
-            "Audiences accepted in a token.";
+            "The accepted values of a token's audience (`aud`) claim.";
         "sasl.oauthbearer.expected.issuer" sasl_oauthbearer_expected_issuer: Option<String> = null, Any, ReadOnly,
             Yes,
-            "Issuer accepted in a token.";
+            "The required value of a token's issuer (`iss`) claim.";
         "sasl.oauthbearer.allow.unverified.audience" sasl_oauthbearer_allow_unverified_audience: bool = "false", Any,
             ReadOnly, Yes,
-            "Whether tokens for any audience are accepted.";
+            "Whether tokens can be accepted without verifying their audience.";
         "sasl.oauthbearer.allow.unverified.issuer" sasl_oauthbearer_allow_unverified_issuer: bool = "false", Any,
             ReadOnly, Yes,
-            "Whether tokens of any issuer are accepted.";
+            "Whether tokens can be accepted without verifying their issuer.";
         "sasl.oauthbearer.clock.skew.seconds" sasl_oauthbearer_clock_skew_seconds: i32 = "30", Any, ReadOnly,
             Yes,
-            "Clock difference tolerated when a token is checked.";
+            "The clock skew tolerated when validating a token.";
         "ssl.client.auth" ssl_client_auth: ClientCertificates = "none", OneOf(&["required", "requested", "none"]),
             PerBroker, Yes,
-            "Whether clients must show a certificate.";
+            "Whether clients must present a certificate (mutual TLS).";
         "ssl.protocol" ssl_protocol: String = "TLSv1.3", Any, PerBroker, Yes,
-            "TLS version to begin with.";
+            "The preferred TLS version.";
         "ssl.enabled.protocols" ssl_enabled_protocols: Vec<String> = "TLSv1.2,TLSv1.3", Distinct, PerBroker,
             Yes,
-            "TLS versions accepted.";
+            "The enabled TLS versions.";
         "ssl.cipher.suites" ssl_cipher_suites: Vec<String> = "", Distinct, PerBroker, Yes,
-            "Cipher suites accepted; empty means all that are known.";
+            "The enabled cipher suites. If empty, all supported suites are enabled.";
         "ssl.keystore.type" ssl_keystore_type: String = "JKS", Any, PerBroker,
-            Partly("the bytes of a store say which type it has"),
-            "Format of the key store.";
+            Partly("the format is detected from the contents"),
+            "The format of the keystore.";
         "ssl.keystore.location" ssl_keystore_location: Option<String> = null, Any, PerBroker, Yes,
-            "File with key and certificate.";
+            "The path to the keystore, which contains the private key and certificate.";
         "ssl.keystore.password" ssl_keystore_password: Option<Password> = null, Any, PerBroker, Yes,
-            "Password of the key store.";
+            "The keystore password.";
         "ssl.key.password" ssl_key_password: Option<Password> = null, Any, PerBroker, Yes,
-            "Password of the key.";
+            "The password that protects the private key.";
         "ssl.keystore.key" ssl_keystore_key: Option<Password> = null, Any, PerBroker, Yes,
-            "The key itself, in PEM.";
+            "The private key, inline in PEM format.";
         "ssl.keystore.certificate.chain" ssl_keystore_certificate_chain: Option<Password> = null, Any, PerBroker,
             Yes,
-            "The certificate chain itself, in PEM.";
+            "The certificate chain, inline in PEM format.";
         "ssl.truststore.type" ssl_truststore_type: String = "JKS", Any, PerBroker,
-            Partly("the bytes of a store say which type it has"),
-            "Format of the trust store.";
+            Partly("the format is detected from the contents"),
+            "The format of the truststore.";
         "ssl.truststore.location" ssl_truststore_location: Option<String> = null, Any, PerBroker,
             Yes,
-            "File with trusted certificates.";
+            "The path to the truststore, which contains the trusted certificates.";
         "ssl.truststore.password" ssl_truststore_password: Option<Password> = null, Any, PerBroker,
             Yes,
-            "Password of the trust store.";
+            "The truststore password.";
         "ssl.truststore.certificates" ssl_truststore_certificates: Option<Password> = null, Any, PerBroker,
             Yes,
-            "The trusted certificates themselves, in PEM.";
+            "The trusted certificates, inline in PEM format.";
         "ssl.endpoint.identification.algorithm" ssl_endpoint_identification_algorithm: String = "https", Any,
             PerBroker, Yes,
-            "How a server's name is checked against its certificate.";
+            "How a server's hostname is verified against its certificate. An empty value disables hostname \
+             verification.";
         "ssl.principal.mapping.rules" ssl_principal_mapping_rules: String = "DEFAULT", Any, ReadOnly,
             Yes,
-            "Rules from the name in a certificate to a principal.";
+            "The rules that map a client certificate's distinguished name to a principal.";
         "ssl.allow.dn.changes" ssl_allow_dn_changes: bool = "false", Any, ReadOnly, Yes,
-            "Whether a new certificate may bear another name.";
+            "Whether a replacement certificate can have a different distinguished name (DN).";
         "ssl.allow.san.changes" ssl_allow_san_changes: bool = "false", Any, ReadOnly, Yes,
-            "Whether a new certificate may bear other alternative names.";
+            "Whether a replacement certificate can have different subject alternative names (SANs).";
         "delegation.token.secret.key" delegation_token_secret_key: Option<Password> = null, Any, ReadOnly,
             Yes,
-            "Secret that signs delegation tokens; the same on every node. Without it there are none.";
+            "The secret used to sign delegation tokens. It must be the same on every node. If not set, delegation \
+             tokens are disabled.";
         "delegation.token.max.lifetime.ms" delegation_token_max_lifetime_ms: i64 = "604800000", AtLeast(1), ReadOnly,
             Yes,
-            "Longest life of a delegation token.";
+            "The maximum lifetime of a delegation token, including renewals.";
         "delegation.token.expiry.time.ms" delegation_token_expiry_time_ms: i64 = "86400000", AtLeast(1), ReadOnly,
             Yes,
-            "Life of a delegation token unless renewed.";
+            "How long a delegation token is valid unless it is renewed.";
         "delegation.token.expiry.check.interval.ms" delegation_token_expiry_check_interval_ms: i64 = "3600000",
             AtLeast(1), ReadOnly, Yes,
-            "Time between two searches for expired tokens.";
+            "The interval between checks for expired delegation tokens.";
     }
-    section "Quotas, metrics, metadata log, tiering" {
+    section "Quotas, metrics, metadata log and remote storage" {
         "quota.window.num" quota_window_num: i32 = "11", AtLeast(1), ReadOnly, Yes,
-            "Windows over which client quotas are measured.";
+            "The number of sample windows used to measure client quotas.";
         "quota.window.size.seconds" quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly, Yes,
-            "Length of such a window.";
+            "The length of each sample window for client quotas.";
         "replication.quota.window.num" replication_quota_window_num: i32 = "11", AtLeast(1), ReadOnly,
-            Ignored("eleven windows of a second, always"),
-            "Windows over which replication quotas are measured.";
+            Ignored("the rate is always measured over 11 one-second windows"),
+            "The number of sample windows used to measure replication quotas.";
         "replication.quota.window.size.seconds" replication_quota_window_size_seconds: i32 = "1", AtLeast(1),
-            ReadOnly, Ignored("eleven windows of a second, always"),
-            "Length of such a window.";
+            ReadOnly, Ignored("the rate is always measured over 11 one-second windows"),
+            "The length of each sample window for replication quotas.";
         "controller.quota.window.num" controller_quota_window_num: i32 = "11", AtLeast(1), ReadOnly, Yes,
-            "Windows over which quotas of topic changes are measured.";
+            "The number of sample windows used to measure controller mutation quotas.";
         "controller.quota.window.size.seconds" controller_quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly,
             Yes,
-            "Length of such a window.";
+            "The length of each sample window for controller mutation quotas.";
         "client.quota.callback.class" client_quota_callback_class: Option<ClassName> = null, Any, ReadOnly,
             Ignored(NO_JVM),
-            "A class that decides client quotas.";
+            "A Java class that determines client quotas.";
         "metric.reporters" metric_reporters: Vec<String> = "org.apache.kafka.common.metrics.JmxReporter", Distinct,
             ClusterWide, Ignored(METRICS),
-            "Classes that report metrics.";
+            "The Java classes that report metrics.";
         "metrics.num.samples" metrics_num_samples: i32 = "2", AtLeast(1), ReadOnly, Ignored(METRICS),
-            "Samples over which a metric is computed.";
+            "The number of samples from which a metric is computed.";
         "metrics.sample.window.ms" metrics_sample_window_ms: i64 = "30000", AtLeast(1), ReadOnly, Ignored(METRICS),
-            "Length of a sample.";
+            "The length of each metrics sample.";
         "metrics.recording.level" metrics_recording_level: String = "INFO", Any, ReadOnly, Ignored(METRICS),
-            "How much is measured.";
+            "The level of detail at which metrics are recorded.";
         "telemetry.max.bytes" telemetry_max_bytes: i32 = "1048576", AtLeast(1), ReadOnly, Yes,
-            "Largest set of metrics a client may send.";
+            "The maximum size of the metrics that a client can push in one request.";
         "metadata.log.dir" metadata_log_dir: Option<String> = null, Any, ReadOnly,
-            Ignored("metadata is kept in the data directory that was the first at the first start"),
-            "Directory of the metadata log.";
+            Ignored("metadata is stored in the data directory that was listed first when the node first started"),
+            "The directory for the cluster metadata log.";
         "metadata.log.segment.bytes" metadata_log_segment_bytes: i32 = "1073741824", AtLeast(8388608), ReadOnly,
             Ignored(NO_SEGMENTS),
-            "Size of a segment of the metadata log.";
+            "The segment size of the metadata log.";
         "metadata.log.segment.ms" metadata_log_segment_ms: i64 = "604800000", Any, ReadOnly, Ignored(NO_SEGMENTS),
-            "Age at which a segment of the metadata log is closed.";
+            "The age at which a metadata log segment is rolled.";
         "metadata.max.retention.bytes" metadata_max_retention_bytes: i64 = "104857600", Any, ReadOnly,
             Ignored(METADATA_LOG),
-            "Size of the metadata log with its snapshots before old parts are deleted.";
+            "The total size of the metadata log and its snapshots above which old files are deleted.";
         "metadata.max.retention.ms" metadata_max_retention_ms: i64 = "604800000", Any, ReadOnly,
             Ignored(METADATA_LOG),
-            "Age of metadata logs and snapshots before they are deleted.";
+            "How long old metadata log segments and snapshots are retained.";
         "metadata.log.max.record.bytes.between.snapshots"
             metadata_log_max_record_bytes_between_snapshots: i64 = "20971520", AtLeast(1), ReadOnly,
             Ignored(METADATA_LOG),
-            "Bytes of metadata records between two snapshots.";
+            "The amount of new metadata that triggers a snapshot.";
         "metadata.log.max.snapshot.interval.ms" metadata_log_max_snapshot_interval_ms: i64 = "3600000", AtLeast(0),
             ReadOnly, Ignored(METADATA_LOG),
-            "Longest time between two snapshots of metadata.";
+            "The maximum time between metadata snapshots.";
         "metadata.max.idle.interval.ms" metadata_max_idle_interval_ms: i32 = "500", AtLeast(0), ReadOnly,
-            Ignored("an idle controller writes no records"),
-            "How often an idle controller writes a record that says nothing.";
+            Ignored("an idle controller does not write records"),
+            "The interval at which an idle controller writes a no-op record.";
         "remote.log.storage.system.enable" remote_log_storage_system_enable: bool = "false", Any, ReadOnly,
-            Ignored("ottla.tier.url alone turns the tier on, and this is then described as true"),
-            "Whether old parts of logs may move to remote storage.";
+            Ignored("tiered storage is enabled by ottla.tier.url, and this setting is then reported as true"),
+            "Whether tiered storage is enabled on the broker.";
         "log.local.retention.ms" log_local_retention_ms: i64 = "-2", AtLeast(-2), ClusterWide, Yes,
-            "Age after which tiered records leave this broker; -2 means log.retention.ms.";
+            "How long records stay on local disk in a tiered topic. -2 uses log.retention.ms.";
         "log.local.retention.bytes" log_local_retention_bytes: i64 = "-2", AtLeast(-2), ClusterWide,
             Yes,
-            "Size above which tiered records leave this broker; -2 means log.retention.bytes.";
+            "The local size of a tiered partition above which uploaded records are removed from disk. -2 uses \
+             log.retention.bytes.";
         "log.remote.copy.lag.ms" log_remote_copy_lag_ms: i64 = "0", AtLeast(-1), ClusterWide, Yes,
-            "Age from which records are copied to remote storage; -1 means log.local.retention.ms.";
+            "The age at which records are uploaded to tiered storage. -1 uses log.local.retention.ms.";
         "log.remote.copy.lag.bytes" log_remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
-            "Newer bytes behind which records are copied to remote storage; -1 means log.local.retention.bytes.";
+            "Records are uploaded to tiered storage once this much newer data has been written. -1 uses \
+             log.local.retention.bytes.";
         "remote.log.storage.manager.class.name" remote_log_storage_manager_class_name: Option<String> = null, Any,
             ReadOnly, Ignored(TIER_OWN),
-            "The class that talks to remote storage.";
+            "The Java class of the remote storage plugin.";
         "remote.log.metadata.manager.listener.name" remote_log_metadata_manager_listener_name: Option<String> = null,
             Any, ReadOnly, Ignored(TIER_OWN),
-            "The listener that the metadata of remote storage is read through.";
+            "The listener through which the remote log metadata plugin connects to the broker.";
     }
-    section "Rarer settings" {
+    section "Advanced settings" {
         "controller.quorum.fetch.max.bytes" controller_quorum_fetch_max_bytes: i32 = "1048576", AtLeast(1), ReadOnly,
-            Ignored("the quorum sizes its requests itself"),
-            "Most bytes of metadata records in one fetch between controllers.";
+            Ignored("the controller quorum sizes its requests automatically"),
+            "The maximum amount of metadata in one fetch between controllers.";
         "controller.quorum.fetch.snapshot.max.bytes"
             controller_quorum_fetch_snapshot_max_bytes: i32 = "1048576", AtLeast(1), ReadOnly,
-            Ignored("a snapshot travels in parts of 1 MiB"),
-            "Most bytes of a metadata snapshot in one fetch between controllers.";
+            Ignored("snapshots are transferred in 1 MiB chunks"),
+            "The maximum amount of snapshot data in one fetch between controllers.";
         "alter.log.dirs.replication.quota.window.num"
             alter_log_dirs_replication_quota_window_num: i32 = "11", AtLeast(1), ReadOnly, Ignored(MOVES_MEASURED),
-            "Windows over which moves between data directories are measured.";
+            "The number of sample windows used to measure replica moves between data directories.";
         "alter.log.dirs.replication.quota.window.size.seconds"
             alter_log_dirs_replication_quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly,
             Ignored(MOVES_MEASURED),
-            "Length of such a window.";
+            "The length of each sample window for replica moves between data directories.";
         "kafka.metrics.reporters" kafka_metrics_reporters: Vec<String> = "", Distinct, ReadOnly, Ignored(METRICS),
-            "Classes that report the older kind of metrics.";
+            "The Java classes that report legacy (Yammer) metrics.";
         "kafka.metrics.polling.interval.secs" kafka_metrics_polling_interval_secs: i32 = "10", AtLeast(1), ReadOnly,
             Ignored(METRICS),
-            "How often those classes look at metrics.";
+            "The interval at which the kafka.metrics.reporters classes poll metrics.";
         "remote.fetch.max.wait.ms" remote_fetch_max_wait_ms: i32 = "500", AtLeast(1), ClusterWide, Yes,
-            "How long a fetch waits for remote storage.";
+            "How long a fetch request waits for data from tiered storage.";
         "remote.list.offsets.request.timeout.ms"
             remote_list_offsets_request_timeout_ms: i64 = "30000", AtLeast(1), ClusterWide, Yes,
-            "How long a lookup of offsets waits for remote storage.";
+            "How long a ListOffsets request waits for tiered storage.";
         "remote.log.index.file.cache.total.size.bytes"
             remote_log_index_file_cache_total_size_bytes: i64 = "1073741824", AtLeast(1),
-            ClusterWide, Ignored("nothing of the tier is cached on disk"),
-            "Disk space for indexes of remote segments.";
+            ClusterWide, Ignored("tiered data is not cached on disk"),
+            "The disk space for caching the indexes of remote segments.";
         "remote.log.manager.copier.thread.pool.size"
             remote_log_manager_copier_thread_pool_size: i32 = "10", AtLeast(1), ClusterWide, Ignored(TIER_POOLS),
-            "Threads that copy segments to remote storage.";
+            "The number of threads that upload segments to tiered storage.";
         "remote.log.manager.copy.max.bytes.per.second"
             remote_log_manager_copy_max_bytes_per_second: i64 = "9223372036854775807", AtLeast(1),
             ClusterWide, Yes,
-            "Fastest rate of copying to remote storage.";
+            "The rate limit for uploads to tiered storage.";
         "remote.log.manager.copy.quota.window.num"
             remote_log_manager_copy_quota_window_num: i32 = "11", AtLeast(1), ReadOnly, Ignored(TIER_RATES),
-            "Windows over which copying to remote storage is measured.";
+            "The number of sample windows used to measure uploads to tiered storage.";
         "remote.log.manager.copy.quota.window.size.seconds"
             remote_log_manager_copy_quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly, Ignored(TIER_RATES),
-            "Length of such a window.";
+            "The length of each sample window for uploads to tiered storage.";
         "remote.log.manager.expiration.thread.pool.size"
             remote_log_manager_expiration_thread_pool_size: i32 = "10", AtLeast(1), ClusterWide, Ignored(TIER_POOLS),
-            "Threads that delete expired remote segments.";
+            "The number of threads that delete expired remote segments.";
         "remote.log.manager.fetch.max.bytes.per.second"
             remote_log_manager_fetch_max_bytes_per_second: i64 = "9223372036854775807", AtLeast(1),
             ClusterWide, Yes,
-            "Fastest rate of reading from remote storage.";
+            "The rate limit for reads from tiered storage.";
         "remote.log.manager.fetch.quota.window.num"
             remote_log_manager_fetch_quota_window_num: i32 = "11", AtLeast(1), ReadOnly, Ignored(TIER_RATES),
-            "Windows over which reading from remote storage is measured.";
+            "The number of sample windows used to measure reads from tiered storage.";
         "remote.log.manager.fetch.quota.window.size.seconds"
             remote_log_manager_fetch_quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly, Ignored(TIER_RATES),
-            "Length of such a window.";
+            "The length of each sample window for reads from tiered storage.";
         "remote.log.manager.follower.thread.pool.size"
             remote_log_manager_follower_thread_pool_size: i32 = "2", AtLeast(1), ClusterWide, Ignored(TIER_POOLS),
-            "Threads that follow remote storage for followers.";
+            "The number of threads that track uploaded offsets for follower replicas.";
         "remote.log.manager.task.interval.ms"
             remote_log_manager_task_interval_ms: i64 = "30000", AtLeast(1), ReadOnly, Yes,
-            "How often remote storage is brought up to date.";
+            "The interval at which tiered storage tasks, such as uploads, run.";
         "remote.log.manager.thread.pool.size" remote_log_manager_thread_pool_size: i32 = "2", AtLeast(1), ReadOnly,
             Ignored(TIER_POOLS),
-            "Threads for remote storage.";
+            "The number of threads for tiered storage tasks.";
         "remote.log.metadata.custom.metadata.max.bytes"
             remote_log_metadata_custom_metadata_max_bytes: i32 = "128", AtLeast(0), ReadOnly, Ignored(TIER_OWN),
-            "Most bytes that a plugin may store about a remote segment.";
+            "The maximum size of the custom metadata that a plugin can attach to a remote segment.";
         "remote.log.metadata.manager.class.name"
             remote_log_metadata_manager_class_name: String = REMOTE_METADATA, Any, ReadOnly, Ignored(TIER_OWN),
-            "The class that keeps the metadata of remote storage.";
+            "The Java class of the remote log metadata plugin.";
         "remote.log.metadata.manager.class.path"
             remote_log_metadata_manager_class_path: Option<String> = null, Any, ReadOnly, Ignored(TIER_OWN),
-            "Where that class is found.";
+            "The class path of the remote log metadata plugin.";
         "remote.log.metadata.manager.impl.prefix"
             remote_log_metadata_manager_impl_prefix: String = "rlmm.config.", Any, ReadOnly, Ignored(TIER_OWN),
-            "Prefix of the settings of that class.";
+            "The prefix of the settings passed to the remote log metadata plugin.";
         "remote.log.reader.max.pending.tasks" remote_log_reader_max_pending_tasks: i32 = "100", AtLeast(1), ReadOnly,
             Ignored(TIER_POOLS),
-            "Reads of remote storage that may wait.";
+            "The maximum number of queued reads from tiered storage.";
         "remote.log.reader.threads" remote_log_reader_threads: i32 = "10", AtLeast(1), ClusterWide, Ignored(TIER_POOLS),
-            "Threads that read remote storage.";
+            "The number of threads that read from tiered storage.";
         "remote.log.storage.manager.class.path"
             remote_log_storage_manager_class_path: Option<String> = null, Any, ReadOnly, Ignored(TIER_OWN),
-            "Where remote.log.storage.manager.class.name is found.";
+            "The class path of the remote storage plugin.";
         "remote.log.storage.manager.impl.prefix"
             remote_log_storage_manager_impl_prefix: String = "rsm.config.", Any, ReadOnly, Ignored(TIER_OWN),
-            "Prefix of the settings of that class.";
+            "The prefix of the settings passed to the remote storage plugin.";
         "sasl.client.callback.handler.class"
             sasl_client_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
-            "The class that answers for a client of SASL.";
+            "The callback handler class for outgoing SASL connections.";
         "sasl.kerberos.kinit.cmd" sasl_kerberos_kinit_cmd: String = "/usr/bin/kinit", Any, PerBroker,
             Ignored(NO_KERBEROS),
-            "The command that gets a Kerberos ticket.";
+            "The path to the kinit command.";
         "sasl.kerberos.min.time.before.relogin" sasl_kerberos_min_time_before_relogin: i64 = "60000", Any, PerBroker,
             Ignored(NO_KERBEROS),
-            "Shortest time between two Kerberos logins, in milliseconds.";
+            "The minimum time between Kerberos logins, in milliseconds.";
         "sasl.kerberos.principal.to.local.rules"
             sasl_kerberos_principal_to_local_rules: Vec<String> = "DEFAULT", Distinct,
             PerBroker, Ignored(NO_KERBEROS),
-            "Rules from a Kerberos principal to a short name.";
+            "The rules that map Kerberos principals to short names.";
         "sasl.kerberos.ticket.renew.jitter" sasl_kerberos_ticket_renew_jitter: f64 = "0.05", Any, PerBroker,
             Ignored(NO_KERBEROS),
-            "Random part of the time at which a ticket is renewed.";
+            "The random jitter applied to the Kerberos ticket renewal time.";
         "sasl.kerberos.ticket.renew.window.factor"
             sasl_kerberos_ticket_renew_window_factor: f64 = "0.8", Any, PerBroker, Ignored(NO_KERBEROS),
-            "Share of a ticket's life after which it is renewed.";
+            "The fraction of a Kerberos ticket's lifetime after which it is renewed.";
         "sasl.login.callback.handler.class"
             sasl_login_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
-            "The class that answers for a login.";
+            "The callback handler class that supplies credentials for a SASL login.";
         "sasl.login.class" sasl_login_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
-            "The class that logs in.";
+            "The class that performs the SASL login.";
         "sasl.login.connect.timeout.ms" sasl_login_connect_timeout_ms: Option<i32> = null, Any, ReadOnly,
             Yes,
-            "How long a login waits for a connection.";
+            "The timeout for connecting to the identity provider.";
         "sasl.login.read.timeout.ms" sasl_login_read_timeout_ms: Option<i32> = null, Any, ReadOnly,
             Yes,
-            "How long a login waits for an answer.";
+            "The timeout for reading a response from the identity provider.";
         "sasl.login.refresh.buffer.seconds"
             sasl_login_refresh_buffer_seconds: i16 = "300", Any, PerBroker, Ignored(BY_FACTOR),
-            "Time left of a credential when it is refreshed at the latest.";
+            "The minimum remaining lifetime at which a credential is refreshed.";
         "sasl.login.refresh.min.period.seconds"
             sasl_login_refresh_min_period_seconds: i16 = "60", Any, PerBroker, Ignored(BY_FACTOR),
-            "Shortest time between two refreshes of a credential.";
+            "The minimum time between credential refreshes.";
         "sasl.login.refresh.window.factor" sasl_login_refresh_window_factor: f64 = "0.8", Any, PerBroker,
             Yes,
-            "Share of a credential's life after which it is refreshed.";
+            "The fraction of a credential's lifetime after which it is refreshed.";
         "sasl.login.refresh.window.jitter" sasl_login_refresh_window_jitter: f64 = "0.05", Any, PerBroker,
             Ignored(BY_FACTOR),
-            "Random part of the time at which a credential is refreshed.";
+            "The random jitter applied to the credential refresh time.";
         "sasl.login.retry.backoff.max.ms" sasl_login_retry_backoff_max_ms: i64 = "10000", Any, ReadOnly,
             Yes,
-            "How long a failed request for a token (OAUTHBEARER) is retried, in all.";
+            "The total time spent retrying a failed OAUTHBEARER token request.";
         "sasl.login.retry.backoff.ms" sasl_login_retry_backoff_ms: i64 = "100", Any, ReadOnly, Yes,
-            "Pause before the first retry of that request; each further pause is twice as long.";
+            "The initial backoff after a failed OAUTHBEARER token request. It doubles with each retry.";
         "sasl.oauthbearer.assertion.algorithm"
             sasl_oauthbearer_assertion_algorithm: String = "RS256", OneOfAnyCase(&["ES256", "RS256"]),
             ReadOnly, Ignored(UNSIGNED),
-            "Algorithm that signs a token assertion.";
+            "The algorithm used to sign the JWT assertion.";
         "sasl.oauthbearer.assertion.claim.aud"
             sasl_oauthbearer_assertion_claim_aud: Option<String> = null, Any, ReadOnly, Ignored(UNSIGNED),
-            "Audience of a token assertion.";
+            "The audience (`aud`) claim of the JWT assertion.";
         "sasl.oauthbearer.assertion.claim.exp.seconds"
             sasl_oauthbearer_assertion_claim_exp_seconds: i32 = "300", Between(0, 86400),
             ReadOnly, Ignored(UNSIGNED),
-            "Life of a token assertion.";
+            "The lifetime of the JWT assertion.";
         "sasl.oauthbearer.assertion.claim.iss"
             sasl_oauthbearer_assertion_claim_iss: Option<String> = null, Any, ReadOnly, Ignored(UNSIGNED),
-            "Issuer of a token assertion.";
+            "The issuer (`iss`) claim of the JWT assertion.";
         "sasl.oauthbearer.assertion.claim.jti.include"
             sasl_oauthbearer_assertion_claim_jti_include: bool = "false", Any, ReadOnly, Ignored(UNSIGNED),
-            "Whether a token assertion has an id.";
+            "Whether the JWT assertion includes a unique ID (`jti`) claim.";
         "sasl.oauthbearer.assertion.claim.nbf.seconds"
             sasl_oauthbearer_assertion_claim_nbf_seconds: i32 = "60", Between(0, 3600),
             ReadOnly, Ignored(UNSIGNED),
-            "How far back a token assertion is valid.";
+            "How far the not-before (`nbf`) claim of the JWT assertion is backdated.";
         "sasl.oauthbearer.assertion.claim.sub"
             sasl_oauthbearer_assertion_claim_sub: Option<String> = null, Any, ReadOnly, Ignored(UNSIGNED),
-            "Subject of a token assertion.";
+            "The subject (`sub`) claim of the JWT assertion.";
         "sasl.oauthbearer.assertion.file" sasl_oauthbearer_assertion_file: Option<String> = null, Any, ReadOnly,
             Yes,
-            "File with a token assertion.";
+            "The path to a file that contains a signed JWT assertion.";
         "sasl.oauthbearer.assertion.private.key.file"
             sasl_oauthbearer_assertion_private_key_file: Option<String> = null, Any, ReadOnly, Ignored(UNSIGNED),
-            "File with the key that signs token assertions.";
+            "The path to the private key used to sign JWT assertions.";
         "sasl.oauthbearer.assertion.private.key.passphrase"
             sasl_oauthbearer_assertion_private_key_passphrase: Option<Password> = null, Any,
             ReadOnly, Ignored(UNSIGNED),
-            "Password of that key.";
+            "The passphrase of the private key used to sign JWT assertions.";
         "sasl.oauthbearer.assertion.template.file"
             sasl_oauthbearer_assertion_template_file: Option<String> = null, Any, ReadOnly, Ignored(UNSIGNED),
-            "File with further claims of a token assertion.";
+            "The path to a file with additional claims for the JWT assertion.";
         "sasl.oauthbearer.client.credentials.client.id"
             sasl_oauthbearer_client_credentials_client_id: Option<String> = null, Any, ReadOnly, Yes,
-            "Client id for the token provider.";
+            "The client ID for the OAuth client credentials grant.";
         "sasl.oauthbearer.client.credentials.client.secret"
             sasl_oauthbearer_client_credentials_client_secret: Option<Password> = null, Any,
             ReadOnly, Yes,
-            "Secret of that client id.";
+            "The client secret for the OAuth client credentials grant.";
         hidden "sasl.oauthbearer.header.urlencode" sasl_oauthbearer_header_urlencode: bool = "false", Any, ReadOnly,
             Yes,
-            "Whether client id, secret and scope are URL-encoded for the token provider.";
+            "Whether the client ID, client secret and scope are URL-encoded in token requests.";
         "sasl.oauthbearer.jwks.endpoint.refresh.ms"
             sasl_oauthbearer_jwks_endpoint_refresh_ms: i64 = "3600000", Any, ReadOnly, Yes,
-            "How often the keys of the token provider are read again.";
+            "The interval at which the identity provider's signing keys (JWKS) are reloaded.";
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.max.ms"
             sasl_oauthbearer_jwks_endpoint_retry_backoff_max_ms: i64 = "10000", Any, ReadOnly, Yes,
-            "How long a failed request for the keys of the token provider (JWKS) is retried, in all.";
+            "The total time spent retrying a failed JWKS request.";
         "sasl.oauthbearer.jwks.endpoint.retry.backoff.ms"
             sasl_oauthbearer_jwks_endpoint_retry_backoff_ms: i64 = "100", Any, ReadOnly, Yes,
-            "Pause before the first retry of such a request; each further pause is twice as long.";
+            "The initial backoff after a failed JWKS request. It doubles with each retry.";
         "sasl.oauthbearer.jwt.retriever.class"
             sasl_oauthbearer_jwt_retriever_class: ClassName = JWT_RETRIEVER, Any, ReadOnly, Partly(OF_KAFKA),
-            "The class that gets a token.";
+            "The class that obtains tokens.";
         "sasl.oauthbearer.jwt.validator.class"
             sasl_oauthbearer_jwt_validator_class: ClassName = JWT_VALIDATOR, Any, ReadOnly, Partly(OF_KAFKA),
-            "The class that checks a token.";
+            "The class that validates tokens.";
         "sasl.oauthbearer.scope" sasl_oauthbearer_scope: Option<String> = null, Any, ReadOnly, Yes,
-            "Scope asked of the token provider.";
+            "The scope to request from the identity provider.";
         "sasl.oauthbearer.scope.claim.name" sasl_oauthbearer_scope_claim_name: String = "scope", Any, ReadOnly,
             Yes,
-            "Claim with the scope of a token.";
+            "The name of the token claim that contains the scope.";
         "sasl.oauthbearer.sub.claim.name" sasl_oauthbearer_sub_claim_name: String = "sub", Any, ReadOnly,
             Yes,
-            "Claim with the subject of a token.";
+            "The name of the token claim that contains the subject.";
         "sasl.oauthbearer.token.endpoint.url"
             sasl_oauthbearer_token_endpoint_url: Option<String> = null, Any, ReadOnly, Yes,
-            "Where tokens are asked for.";
+            "The URL of the identity provider's token endpoint.";
         "security.providers" security_providers: Option<String> = null, Any, ReadOnly, Partly(REFUSED),
-            "Classes of security providers.";
+            "The Java classes that create security providers.";
         "ssl.engine.factory.class" ssl_engine_factory_class: Option<ClassName> = null, Any, PerBroker,
             Partly(OF_KAFKA),
-            "The class that makes TLS engines.";
+            "The class that creates TLS engines.";
         "ssl.keymanager.algorithm" ssl_keymanager_algorithm: String = "SunX509", Any, PerBroker, Partly(OF_JAVA),
-            "How keys are chosen.";
+            "The Java key manager algorithm for TLS.";
         "ssl.provider" ssl_provider: Option<String> = null, Any, PerBroker, Partly(OF_JAVA),
-            "The security provider of TLS.";
+            "The Java security provider for TLS.";
         "ssl.secure.random.implementation" ssl_secure_random_implementation: Option<String> = null, Any, PerBroker,
             Partly(OF_JAVA),
-            "The source of random numbers of TLS.";
+            "The Java random number generator for TLS.";
         "ssl.trustmanager.algorithm" ssl_trustmanager_algorithm: String = "PKIX", Any, PerBroker,
             Partly(OF_JAVA),
-            "How certificates are trusted.";
+            "The Java trust manager algorithm for TLS.";
     }
-    section "Ottla" {
+    section "Ottla-specific settings" {
         "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, ClusterWide, Yes,
-            "Whether replicas count a record as soon as they have it in memory, as Kafka's do. A crash of all of them \
-             may lose it. Transactions, compacted topics and internal topics always wait for the sync. Turn it on \
-             only when every controller runs a version that has this setting.";
+            "Whether replicas acknowledge a record as soon as it is in memory, before it is synced to disk, as in \
+             Kafka. The record can be lost if all replicas crash. Transactions, compacted topics and internal topics \
+             always wait for the sync. Enable this only after every controller runs a version that supports it.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
-            "Whether batches are sorted by partition when the disk has bandwidth to spare, so that a consumer of one \
-             of many partitions reads them quickly. If not, only batches of less than 4 KiB are copied.";
+            "Whether stored batches are sorted by partition when the disk has spare bandwidth. This speeds up reading \
+             one partition out of many. If false, only batches smaller than 4 KiB are sorted.";
         "ottla.authorizer.log.rate.max" ottla_authorizer_log_rate_max: i32 = "100", AtLeast(1), ReadOnly, Yes,
-            "Denials that the authorizer logs in a second at most; the next line says how many were left out.";
+            "The maximum number of authorization denials logged per second. The next log line reports how many were \
+             suppressed.";
         "ottla.direct.io" ottla_direct_io: bool = "true", Any, ReadOnly, Yes,
-            "Whether batches are read and written past the page cache; without it they cost more CPU and the memory of \
-             the system.";
+            "Whether batches are read and written with direct I/O, bypassing the page cache. Disabling it increases \
+             CPU and system memory usage.";
         "ottla.disk.reserve.bytes" ottla_disk_reserve_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
-            "Room on the disk of a data directory below which records are refused, with an error that producers retry, \
-             until there is more; 0 turns it off, -1 means 1 GiB, or a twentieth of the volume if that is less.";
+            "The free space to reserve on each data directory's volume. When less is free, produce requests are \
+             rejected with a retriable error. 0 disables the reserve. -1 means 1 GiB or 5% of the volume, whichever is \
+             less.";
         "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
-            "Share of idle memory, in percent, that each cache may take besides its own for consumers that lag, as \
-             long as it is idle; a container's limit counts.";
+            "The percentage of idle memory that each cache can borrow, beyond its configured size, to serve lagging \
+             consumers. The memory is released when it is needed elsewhere. Container memory limits are respected.";
         "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
-            "Whether up to 1 MiB of zeros is written ahead of small writes, so that their fsync need not enlarge the \
-             file. It lowers their median latency and raises the 99th percentile. Turn it off on ZFS and Btrfs, \
-             which never overwrite in place.";
+            "Whether up to 1 MiB of zeros is written ahead of small writes, so that fsync does not have to extend the \
+             file. This lowers median latency but raises 99th percentile latency. Disable it on copy-on-write file \
+             systems such as ZFS and Btrfs.";
         "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
-            "Most bytes that a compressed batch may decode to; -1 means 100 times max.message.bytes, and at least \
-             100 MiB.";
+            "The maximum decompressed size of a record batch. -1 means 100 times max.message.bytes, but at least 100 \
+             MiB.";
         "ottla.memory.bytes" ottla_memory_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
-            "Memory that the broker may use, at least 128 MiB; requests, responses, caches and compaction share it. \
-             The limit of the machine or the container applies if it is lower, or if this is -1.";
+            "The broker's memory limit, shared by requests, responses, caches and compaction. The minimum is 128 MiB. \
+             The host or container limit applies instead if it is lower, or if this is -1.";
         "ottla.metrics.listener" ottla_metrics_listener: String = "127.0.0.1:9404",
             Custom { check: rules::metrics_listener, allowed: "{host}:{port}, or empty" }, ReadOnly, Yes,
-            "Where metrics are served over HTTP; empty turns them off.";
+            "The address on which metrics are served over HTTP. An empty value disables the endpoint.";
         "ottla.old.request.versions.enable" ottla_old_request_versions_enable: bool = "false", Any, ClusterWide, Yes,
-            "Whether the request versions that Kafka 3.9 serves and Kafka 4 has dropped are served, except those of \
-             Produce and Fetch. Old clients need them, such as sarama 1.38 with its defaults.";
+            "Whether to accept the API versions that Kafka 3.9 supports and Kafka 4 removed, except for Produce and \
+             Fetch. Some old clients need them, such as sarama 1.38 with its default configuration.";
         "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
-            "Memory for batches read from disk, shared by the consumers that are behind; more if they need it and \
-             memory is idle.";
+            "The size of the cache for batches read from disk, shared by lagging consumers. It can grow into idle \
+             memory when needed.";
         "ottla.reclaim.delay.max.ms" ottla_reclaim_delay_max_ms: i64 = "86400000", AtLeast(0), ClusterWide, Yes,
-            "The longest time for which deleted and compacted records stay in a sealed file. Most leave within \
-             minutes. A shorter time copies more live records.";
+            "The maximum time that deleted or compacted records remain in sealed (long-term) data files. Most are \
+             removed within minutes. A lower value causes more live data to be rewritten.";
         "ottla.sasl.oauthbearer.groups.claim" ottla_sasl_oauthbearer_groups_claim: Option<String> = null, Any,
             ReadOnly, Yes,
-            "The claim of a token that lists the groups of its holder, such as `groups` or `realm_access.roles`. ACLs \
-             name them as `Group:name`. Without it no client has groups.";
+            "The token claim that lists the user's groups, such as `groups` or `realm_access.roles`. ACLs refer to \
+             these groups as `Group:name`. If not set, clients belong to no groups.";
         "ottla.seal.delay.ms" ottla_seal_delay_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The age at which batches are sealed at the latest. Above one minute, they are not sealed earlier from \
-             memory: that puts more of each partition side by side, but reads every byte back.";
+            "The maximum time before newly written batches are sealed, that is, sorted by partition into long-term \
+             data files. Values above one minute also disable early sealing from memory, which stores each partition \
+             more contiguously but requires reading all data back from disk.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
-            Ignored("every request is read as soon as it has arrived"),
-            "How long the requests of a producer may gather in its socket.";
+            Ignored("requests are read as soon as they arrive"),
+            "How long a producer's requests can accumulate in the socket before they are read.";
         "ottla.sync.before.ack" ottla_sync_before_ack: bool = "true", Any, ReadOnly, Yes,
-            "Whether a record is on disk before it is acknowledged; false trades safety for speed.";
+            "Whether records are synced to disk before they are acknowledged. Setting this to false is faster, but a \
+             machine crash can then lose acknowledged records.";
         "ottla.tail.cache.bytes" ottla_tail_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
-            "Memory for recently appended batches, from which consumers at the end are served; less if they keep up, \
-             more if one falls behind and memory is idle.";
+            "The size of the cache for recently appended batches, which serves consumers near the end of the log. It \
+             shrinks when consumers keep up, and can grow into idle memory when one falls behind.";
         "ottla.confirmed.directory.id" ottla_confirmed_directory_id: Option<String> = null,
-            Custom { check: rules::confirmed_directory, allowed: "any, none, or a directory id" }, ReadOnly, Yes,
-            "The empty metadata directory with which a static voter may take part although the others have heard of it \
-             before: its id, `any` or `none`. Without this setting, `storage format` confirms a directory. The \
-             container image formats every empty volume, and so sets `none`.";
+            Custom { check: rules::confirmed_directory, allowed: "any, none, or a directory ID" }, ReadOnly, Yes,
+            "Allows a voter of a static quorum to rejoin with an empty metadata directory, for example after a disk \
+             replacement. Set it to the new directory's ID, `any` or `none`. If not set, running `storage format` \
+             serves as the confirmation. The container image sets `none` because it formats every empty volume \
+             automatically.";
         "ottla.initial.controllers" ottla_initial_controllers: Vec<String> = "",
             Custom { check: rules::voters, allowed: "{id}@{host}:{port},..." }, ReadOnly, Yes,
-            "The first voters of a dynamic quorum, instead of `storage format --initial-controllers`. They found it \
-             once all of them run and none has metadata. Later, a node with an empty directory joins as an observer.";
+            "The initial voters of a dynamic quorum, as an alternative to `storage format --initial-controllers`. The \
+             quorum is created once all of them are running and none has existing metadata. After that, a node with an \
+             empty directory joins as an observer.";
         "ottla.unclean.start.enable" ottla_unclean_start_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether a broker starts although something that it acknowledged is missing: a data directory, or part of \
-             its metadata. It serves what is left and deletes nothing. Otherwise the start ends with an error that \
-             names what is missing.";
+            "Whether a broker starts even if acknowledged data is missing, such as a data directory or part of its \
+             metadata. The broker then serves the remaining data and deletes nothing. If false, startup fails with an \
+             error that lists what is missing.";
     }
     section "Draining and balancing" {
         "ottla.drain.brokers" ottla_drain_brokers: Vec<String> = "",
-            Custom { check: rules::broker_ids, allowed: "ids of brokers" }, ClusterWide, Yes,
-            "The brokers that take no new replica and give up theirs. `ottla drain` sets it; a file cannot.";
+            Custom { check: rules::broker_ids, allowed: "broker IDs" }, ClusterWide, Yes,
+            "The IDs of the brokers being drained: their replicas are reassigned and they receive no new ones. Set by \
+             `ottla drain`; not allowed in the configuration file.";
         "ottla.balance.enable" ottla_balance_enable: bool = "false", Any, ClusterWide, Yes,
-            "Whether the controller balances replicas and leaders all the time: it fills new brokers, relieves full \
-             disks, and replaces the replicas of brokers that are gone.";
+            "Whether the controller continuously balances replicas and leaders. It moves replicas onto new brokers and \
+             off full disks, and replaces the replicas of lost brokers.";
         "ottla.balance.once" ottla_balance_once: bool = "false", Any, ClusterWide, Yes,
-            "Starts one run of balancing, at whose end it is deleted. `ottla balance` sets it; a file cannot.";
+            "Starts a single balancing run, and is removed when the run completes. Set by `ottla balance`; not allowed \
+             in the configuration file.";
         "ottla.balance.once.replication.factor" ottla_balance_once_replication_factor: i16 = "1", AtLeast(1),
             ClusterWide, Yes,
-            "That run gives every partition at least so many replicas. It is deleted at the end too.";
+            "The minimum replication factor to which the ottla.balance.once run raises every partition. It is removed \
+             when the run completes.";
         "ottla.balance.moves.max" ottla_balance_moves_max: i32 = "10", Between(1, 1000), ClusterWide, Yes,
-            "Most reassignments that the controller has under way in the whole cluster.";
+            "The maximum number of reassignments that the controller runs concurrently across the cluster.";
         "ottla.balance.throttle.bytes.per.second" ottla_balance_throttle_bytes_per_second: i64 = "52428800",
             AtLeast(1), ClusterWide, Yes,
-            "What one broker sends for these reassignments, and what one receives. What is produced to a moving \
-             partition is copied on top.";
+            "The rate limit for draining and balancing traffic, per broker and in each direction. Records produced to \
+             a partition during its reassignment are replicated in addition to this limit.";
         "ottla.balance.disk.percent.max" ottla_balance_disk_percent_max: i32 = "85", Between(10, 100), ClusterWide, Yes,
-            "How much of its space, which is its replicas and what is free, a broker may use. No move takes it above \
-             that, and balancing moves replicas off a broker that is.";
+            "The maximum disk usage of a broker, as a percentage of its replica data plus free space. Reassignments \
+             never take a broker above this limit, and balancing moves replicas off brokers that exceed it.";
         "ottla.balance.broker.gone.ms" ottla_balance_broker_gone_ms: i64 = "1800000", AtLeast(0), ClusterWide, Yes,
-            "How long moves wait for a broker that is down. After that, balancing replaces its replicas.";
+            "How long reassignments wait for a broker that is down. After this time, balancing replaces its replicas.";
     }
     section "Tiered storage" {
         "ottla.tier.url" ottla_tier_url: String = "", Any, ReadOnly, Yes,
-            "Where the tier is: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or file:///FOLDER; the \
-             same on every node. Empty turns tiered storage off.";
+            "The location of tiered storage: s3://BUCKET/PREFIX, gs://BUCKET/PREFIX, az://CONTAINER/PREFIX or \
+             file:///DIRECTORY. It must be the same on every node. An empty value disables tiered storage.";
         "ottla.tier.endpoint" ottla_tier_endpoint: String = "", Any, ReadOnly, Yes,
-            "The address of a store other than the cloud's own, such as `https://s3.example.com:9000`. The bucket \
-             then goes into the path.";
+            "A custom object store endpoint, such as `https://s3.example.com:9000`. If set, path-style bucket \
+             addressing is used.";
         "ottla.tier.region" ottla_tier_region: String = "us-east-1", Any, ReadOnly, Yes,
-            "The region of an S3 bucket.";
+            "The region of the S3 bucket.";
         "ottla.tier.azure.account" ottla_tier_azure_account: String = "", Any, ReadOnly, Yes,
-            "The storage account of an Azure container.";
+            "The Azure storage account that holds the container.";
         "ottla.tier.ca.file" ottla_tier_ca_file: String = "", Any, ReadOnly, Yes,
-            "A PEM file with the authorities that are trusted for the store; empty: those of the system.";
+            "The path to a PEM file with the CA certificates to trust for the object store. If empty, the system's CA \
+             certificates are used.";
         "ottla.tier.credentials" ottla_tier_credentials: Option<String> = null,
             OneOf(&["keys", "environment", "file", "web-identity", "container", "instance"]), ReadOnly, Yes,
-            "The source of credentials for the store. No other source is tried. A folder needs none.";
+            "The source of the object store credentials. There is no fallback to other sources. Not needed for a local \
+             directory.";
         "ottla.tier.access.key.id" ottla_tier_access_key_id: String = "", Any, ReadOnly, Yes,
-            "For the source keys: the id of an S3 key.";
+            "The S3 access key ID. Used with ottla.tier.credentials=keys.";
         "ottla.tier.secret.access.key" ottla_tier_secret_access_key: Option<Password> = null, Any, ReadOnly, Yes,
-            "For the source keys: the secret of an S3 key, the key of an Azure account, or the JSON key of a Google \
-             service account.";
+            "The S3 secret access key, Azure account key, or Google service account key (JSON). Used with \
+             ottla.tier.credentials=keys.";
         "ottla.tier.session.token" ottla_tier_session_token: Option<Password> = null, Any, ReadOnly, Yes,
-            "For the source keys: the session token of a temporary S3 key, or an Azure SAS token.";
+            "The session token of temporary S3 credentials, or an Azure SAS token. Used with \
+             ottla.tier.credentials=keys.";
         "ottla.tier.credentials.file" ottla_tier_credentials_file: String = "", Any, ReadOnly, Yes,
-            "For the source file: a file with the keys. It is read for every request, so they can be renewed.";
+            "The path to the credentials file. It is read for every request, so credentials can be rotated without a \
+             restart. Used with ottla.tier.credentials=file.";
         "ottla.tier.credentials.endpoint" ottla_tier_credentials_endpoint: String = "", Any, ReadOnly, Yes,
-            "For the sources web-identity and instance: the address of the token service or the metadata service, if \
-             it is not the cloud's own.";
+            "A custom endpoint for the token service or instance metadata service. Used when ottla.tier.credentials is \
+             web-identity or instance.";
         "ottla.tier.copy.compacted" ottla_tier_copy_compacted: bool = "true", Any, ClusterWide, Yes,
-            "Whether compacted topics are copied to the tier, from which only a restore reads them. Internal topics \
-             always are.";
+            "Whether compacted topics are copied to tiered storage. The copies are used only to restore a cluster. \
+             Internal topics are always copied.";
         "ottla.tier.restore.point.interval.ms" ottla_tier_restore_point_interval_ms: i64 = "300000", AtLeast(1),
             ClusterWide, Yes,
-            "How often the metadata is written to the tier, so that a cluster can be restored from the bucket alone.";
+            "The interval at which a restore point (a copy of the cluster metadata) is written to tiered storage, so \
+             that the cluster can be restored from the bucket alone.";
         "ottla.tier.delete.delay.ms" ottla_tier_delete_delay_ms: i64 = "600000", AtLeast(0), ClusterWide, Yes,
-            "How long an object that is no longer needed stays in the bucket, for reads that are under way.";
+            "How long an object stays in the bucket after it is no longer needed, so that reads in progress can \
+             complete.";
         "ottla.tier.take.over" ottla_tier_take_over: i64 = "-1", AtLeast(-1), ClusterWide, Yes,
-            "The generation of another cluster from which this one takes over the tier; -1 for none. The log names \
-             the number. Set it only if the other cluster is gone for good.";
+            "Takes over tiered storage that another cluster owns. Set it to that owner's generation number, which the \
+             broker logs, and only if the other cluster is permanently shut down. -1 disables takeover.";
     }
     section "Encryption at rest" {
         "ottla.encryption.root.key" ottla_encryption_root_key: Option<Password> = null, Any, ReadOnly, Yes,
-            "Where the root key is: file:PATH, env:NAME or command:COMMAND. With it, the metadata and the internal \
-             topics are encrypted, and the node never starts without it again. Of several keys the first is current.";
+            "The source of the root key: file:PATH, env:NAME or command:COMMAND. Once it is set, the metadata and \
+             internal topics are encrypted, and the node can no longer start without the key. If there are several \
+             keys, the first is the current one.";
         "ottla.encryption.key.ring" ottla_encryption_key_ring: String = "", Any, ReadOnly, Yes,
-            "The file with this node's keys, which the root key wraps; empty means `key-ring` in the data directory \
-             that holds the metadata. Backups lack it, and cannot be read without it.";
+            "The path to this node's key ring, the file that holds its keys encrypted with the root key. If empty, \
+             `key-ring` in the data directory that holds the metadata is used. Backups do not include the key ring and \
+             cannot be read without it.";
         "ottla.encrypt" ottla_encrypt: bool = "false", Any, ClusterWide, Yes,
-            "Whether topics without their own value are encrypted. It is stored on each such topic, so turning it off \
-             decrypts nothing. Every node needs ottla.encryption.root.key.";
+            "Whether topics are encrypted by default. The value is stored on each topic that it applies to, so \
+             disabling it later does not decrypt them. Requires ottla.encryption.root.key on every node.";
     }
     section "Mirrors" {
         hidden "mirror.metadata.refresh.interval.ms" mirror_metadata_refresh_interval_ms: i64 = "5000", AtLeast(100),
             ClusterWide, Yes,
-            "How often a mirror copies topics, settings, ACLs, quotas and group offsets; less often if that takes more \
-             than a tenth of the time.";
+            "The interval at which a mirror syncs topics, settings, ACLs, quotas and consumer group offsets. The \
+             interval is extended if syncing takes more than 10% of the time.";
         hidden "mirror.num.replica.fetchers" mirror_num_replica_fetchers: i32 = "1", Between(1, 64), ClusterWide, Yes,
-            "The connections on which a broker fetches from each broker of a source.";
+            "The number of fetch connections from this broker to each broker in the source cluster.";
         hidden "mirror.replication.throttled.rate" mirror_replication_throttled_rate: i64 = "9223372036854775807",
             AtLeast(1), ClusterWide, Yes,
-            "The bytes per second that a broker fetches for each mirror.";
+            "The maximum rate at which a broker fetches for each mirror, in bytes per second.";
         "ottla.mirror.stop.quiet.ms" ottla_mirror_stop_quiet_ms: i64 = "1000", AtLeast(0), ClusterWide, Yes,
-            "How long the ends of the source must stay the same before a stop takes it for drained.";
+            "How long the source's end offsets must stay unchanged before a cutover considers the source drained.";
     }
     section "Console" {
         "ottla.console.listener" ottla_console_listener: String = "127.0.0.1:9480", WEB_ADDRESS, ReadOnly, Yes,
-            "Where the console listens; empty turns it off. If the default port is taken, the broker starts without \
-             the console.";
+            "The address that the web console listens on. An empty value disables the console. If the default port is \
+             in use, the broker starts without the console.";
         "ottla.console.url" ottla_console_url: String = "",
             Custom { check: rules::web_url, allowed: "a URL, or empty" }, ReadOnly, Yes,
-            "The address under which browsers reach the console through a proxy, with its path: \
+            "The external URL of the console behind a reverse proxy, including the path, such as \
              `https://ops.example.com/kafka`.";
         "ottla.console.anonymous.enable" ottla_console_anonymous_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether the console may listen without a login on an address where no Kafka listener does, other than \
-             loopback.";
+            "Whether the console can run without authentication on any address. If false, this is allowed only on \
+             loopback, or on an address that already has an unauthenticated Kafka listener.";
         "ottla.console.session.timeout.ms" ottla_console_session_timeout_ms: i32 = "43200000", AtLeast(1000),
             ReadOnly, Yes,
-            "How long a login to the console lasts at most.";
+            "The maximum lifetime of a console login session.";
         "ottla.console.oidc.client.id" ottla_console_oidc_client_id: String = "", Any, ReadOnly, Yes,
-            "The console's client at the identity provider that sasl.oauthbearer.expected.issuer names; empty: no \
-             login by OIDC. Its redirect URI is the console's address with /oidc.";
+            "The console's OIDC client ID at the identity provider in sasl.oauthbearer.expected.issuer. The redirect \
+             URI is the console's URL followed by /oidc. An empty value disables OIDC login.";
         "ottla.console.oidc.client.secret" ottla_console_oidc_client_secret: Option<Password> = null, Any,
             ReadOnly, Yes,
-            "The secret of that client, unless it is a public one.";
+            "The console's OIDC client secret. Not needed for a public client.";
         "ottla.console.oidc.scope" ottla_console_oidc_scope: String = "openid", Any, ReadOnly, Yes,
-            "The scopes that the console asks for, with spaces between them.";
+            "The OIDC scopes that the console requests, separated by spaces.";
     }
     section "Schema registry and REST proxy" {
         "ottla.registry.listener" ottla_registry_listener: String = "", WEB_ADDRESS, ReadOnly, Yes,
-            "Where the schema registry listens, usually on port 8081; empty turns it off.";
+            "The address that the schema registry listens on, typically with port 8081. An empty value disables the \
+             registry.";
         "ottla.registry.topic" ottla_registry_topic: String = "_schemas",
-            Custom { check: rules::topic_name, allowed: "a topic's name" }, ReadOnly, Yes,
-            "The topic that holds the schemas. It is created by the first write.";
+            Custom { check: rules::topic_name, allowed: "a topic name" }, ReadOnly, Yes,
+            "The topic that stores the schemas. It is created on the first write.";
         "ottla.registry.topic.replication.factor" ottla_registry_topic_replication_factor: i16 = "3", AtLeast(1),
             ReadOnly, Yes,
-            "Replicas of that topic; fewer if the cluster has fewer brokers.";
+            "The replication factor of the schemas topic, capped at the number of brokers.";
         "ottla.registry.compatibility.level" ottla_registry_compatibility_level: String = "BACKWARD",
             OneOfAnyCase(COMPATIBILITY_LEVELS), ReadOnly, Yes,
-            "The compatibility level where none is set through /config.";
+            "The default compatibility level, used unless one is set through /config.";
         "ottla.registry.mode.mutability" ottla_registry_mode_mutability: bool = "true", Any, ReadOnly, Yes,
-            "Whether modes may be changed through /mode.";
+            "Whether the registry and subject modes can be changed through /mode.";
         "ottla.registry.group.id" ottla_registry_group_id: String = "schema-registry", Any, ReadOnly, Yes,
-            "The group in which another registry elects its leader. While it has members, this one only reads.";
+            "The group ID that an external schema registry uses for leader election. While that group has members, \
+             Ottla's registry is read-only.";
         "ottla.registry.timeout.ms" ottla_registry_timeout_ms: i32 = "10000", AtLeast(1), ReadOnly, Yes,
-            "How long a request waits for the leader of the topic.";
+            "How long a registry request waits for the leader of the schemas topic.";
         "ottla.registry.versions.max" ottla_registry_versions_max: i64 = "1000000", AtLeast(0), ReadOnly, Yes,
-            "Most versions of all subjects together; further ones are refused.";
+            "The maximum number of schema versions across all subjects. Further versions are rejected.";
         "ottla.registry.bytes.max" ottla_registry_bytes_max: i64 = "268435456", AtLeast(0), ReadOnly, Yes,
-            "Most bytes of all schemas and configs together, which every node keeps in memory.";
+            "The maximum total size of all schemas and their configuration. Every node keeps this data in memory.";
         "ottla.registry.work.steps.max" ottla_registry_work_steps_max: i64 = "20000000", AtLeast(1), ReadOnly, Yes,
-            "Most steps to parse a schema, to compare it with earlier ones, or to convert one record. Ten million \
-             take about a second.";
+            "The maximum number of processing steps for parsing a schema, checking its compatibility, or converting \
+             one record. Ten million steps take about one second.";
         "ottla.rest.listener" ottla_rest_listener: String = "", WEB_ADDRESS, ReadOnly, Yes,
-            "Where the REST proxy listens, usually on port 8082; empty turns it off.";
+            "The address that the REST proxy listens on, typically with port 8082. An empty value disables the proxy.";
         "ottla.rest.consumer.instance.timeout.ms" ottla_rest_consumer_instance_timeout_ms: i32 = "300000", AtLeast(1),
             ReadOnly, Yes,
-            "How long a consumer instance lives without a request.";
+            "How long a consumer instance can be idle before it is deleted.";
         "ottla.rest.consumer.instances.max" ottla_rest_consumer_instances_max: i32 = "1250", AtLeast(0), ReadOnly, Yes,
-            "Most consumer instances on this node. One authenticated principal gets four fifths of them at most.";
+            "The maximum number of consumer instances on this node. A single authenticated principal can use up to 80% \
+             of them.";
         "ottla.rest.consumer.request.bytes.max" ottla_rest_consumer_request_bytes_max: i32 = "67108864", AtLeast(1),
             ReadOnly, Yes,
-            "Most bytes of keys and values in the answer to one read.";
+            "The maximum total size of the keys and values returned by one consume request.";
         "ottla.rest.consumer.request.timeout.ms" ottla_rest_consumer_request_timeout_ms: i32 = "1000", AtLeast(0),
             ReadOnly, Yes,
-            "How long a read waits for records at most.";
+            "The maximum time that a consume request waits for records.";
         "ottla.http.allowed.hosts" ottla_http_allowed_hosts: Vec<String> = "", Any, ReadOnly, Yes,
-            "Further names under which browsers, and programs on this machine, may reach the console, the registry \
-             and the proxy; * for all. Addresses, advertised hosts and names that public DNS does not resolve need no \
-             entry.";
+            "Additional hostnames that browsers and local clients can use to reach the console, schema registry and \
+             REST proxy. `*` allows all. IP addresses, advertised hosts and names that cannot exist in public DNS are \
+             always allowed.";
         "ottla.http.login.listeners" ottla_http_login_listeners: Vec<String> = "", Any, ReadOnly, Yes,
-            "The Kafka listeners whose logins and TLS the console, the registry and the proxy use; empty: all for \
-             clients.";
+            "The Kafka listeners whose authentication and TLS settings apply to the console, schema registry and REST \
+             proxy. If empty, all client listeners are used.";
         "ottla.http.request.bytes.max" ottla_http_request_bytes_max: i32 = "67108864", AtLeast(1), ReadOnly, Yes,
-            "Most bytes in the body of a request, or in one record of a stream. The registry takes 8 MiB at most.";
+            "The maximum size of an HTTP request body, or of one record in a streaming request. The schema registry \
+             accepts at most 8 MiB.";
     }
 }
 
@@ -1619,160 +1656,175 @@ settings! {
     section "Topics" {
         "cleanup.policy" cleanup_policy: CleanupPolicy = "delete", ListOf(&["compact", "delete"]), PerTopic,
             Yes,
-            "What happens to old records: delete, compact, both, or nothing.", from &[("log.cleanup.policy", 1)];
+            "How old records are cleaned up: `delete`, `compact`, or both. An empty list disables cleanup.",
+            from &[("log.cleanup.policy", 1)];
         "compression.gzip.level" compression_gzip_level: i32 = "-1",
             Custom { check: rules::gzip_level, allowed: "[1,...,9] or -1" }, PerTopic, Yes,
-            "Level of gzip when the broker compresses.", from &[("compression.gzip.level", 1)];
+            "The level used when the broker compresses batches with gzip.", from &[("compression.gzip.level", 1)];
         "compression.lz4.level" compression_lz4_level: i32 = "9", Between(1, 17), PerTopic, Yes,
-            "Level of lz4 when the broker compresses.", from &[("compression.lz4.level", 1)];
+            "The level used when the broker compresses batches with lz4.", from &[("compression.lz4.level", 1)];
         "compression.type" compression_type: CompressionType = "producer", OneOf(COMPRESSIONS), PerTopic, Yes,
-            "How batches are stored; producer keeps what was sent.", from &[("compression.type", 1)];
+            "The compression codec for stored batches. `producer` keeps the codec that the producer used.",
+            from &[("compression.type", 1)];
         "compression.zstd.level" compression_zstd_level: i32 = "3", Between(-131072, 22), PerTopic, Yes,
-            "Level of zstd when the broker compresses.", from &[("compression.zstd.level", 1)];
+            "The level used when the broker compresses batches with zstd.", from &[("compression.zstd.level", 1)];
         "delete.retention.ms" delete_retention_ms: i64 = "86400000", AtLeast(0), PerTopic, Yes,
-            "How long the mark of a deleted key is kept.", from &[("log.cleaner.delete.retention.ms", 1)];
+            "How long tombstones are retained in a compacted log.", from &[("log.cleaner.delete.retention.ms", 1)];
         "errors.deadletterqueue.group.enable" errors_deadletterqueue_group_enable: bool = "false", Any, PerTopic,
             Yes,
-            "Whether share groups may use this topic as their dead-letter topic.";
+            "Whether share groups can use this topic as their dead-letter topic.";
         "file.delete.delay.ms" file_delete_delay_ms: i64 = "60000", AtLeast(0), PerTopic, Ignored(NO_SEGMENTS),
-            "Time between forgetting a segment and deleting its files.", from &[("log.segment.delete.delay.ms", 1)];
+            "The delay before the files of a deleted segment are removed from disk.",
+            from &[("log.segment.delete.delay.ms", 1)];
         "flush.messages" flush_messages: i64 = "9223372036854775807", AtLeast(1), PerTopic, Ignored(SYNCED),
-            "Records after which the log is flushed to disk.", from &[("log.flush.interval.messages", 1)];
+            "The number of records after which the log is flushed to disk.", from &[("log.flush.interval.messages", 1)];
         "flush.ms" flush_ms: i64 = "9223372036854775807", AtLeast(0), PerTopic, Ignored(SYNCED),
-            "Time after which the log is flushed to disk.",
+            "The time after which the log is flushed to disk.",
             from &[("log.flush.interval.ms", 1), ("log.flush.scheduler.interval.ms", 1)];
         "follower.replication.throttled.replicas" follower_replication_throttled_replicas: Vec<String> = "",
             Custom { check: rules::throttled_replicas, allowed: THROTTLED }, PerTopic, Yes,
-            "Replicas whose copying is throttled at the follower.";
+            "The replicas whose replication is throttled on the follower side.";
         "index.interval.bytes" index_interval_bytes: i32 = "4096", AtLeast(0), PerTopic, Partly(SMALL_INDEX),
-            "Bytes of log between two index entries.", from &[("log.index.interval.bytes", 1)];
+            "The amount of log data between offset index entries.", from &[("log.index.interval.bytes", 1)];
         hidden "internal.segment.bytes" internal_segment_bytes: Option<i32> = null, Any, PerTopic,
-            Partly("as segment.bytes"),
-            "For tests: a size of a log segment that segment.bytes would not allow; goes before segment.bytes.";
+            Partly("has the same effect as segment.bytes"),
+            "For testing only. Overrides segment.bytes and allows values below its minimum.";
         "leader.replication.throttled.replicas" leader_replication_throttled_replicas: Vec<String> = "",
             Custom { check: rules::throttled_replicas, allowed: THROTTLED }, PerTopic, Yes,
-            "Replicas whose copying is throttled at the leader.";
+            "The replicas whose replication is throttled on the leader side.";
         "local.retention.bytes" local_retention_bytes: i64 = "-2", AtLeast(-2), PerTopic, Yes,
-            "Size above which tiered records leave the broker; -2 means retention.bytes.",
+            "The local size of a tiered partition above which uploaded records are removed from disk. -2 uses \
+             retention.bytes.",
             from &[("log.local.retention.bytes", 1)];
         "local.retention.ms" local_retention_ms: i64 = "-2", AtLeast(-2), PerTopic, Yes,
-            "Age after which tiered records leave the broker; -2 means retention.ms.",
+            "How long records stay on local disk in a tiered topic. -2 uses retention.ms.",
             from &[("log.local.retention.ms", 1)];
         "max.compaction.lag.ms" max_compaction_lag_ms: i64 = "9223372036854775807", AtLeast(1), PerTopic,
             Yes,
-            "How long a record may stay uncompacted.", from &[("log.cleaner.max.compaction.lag.ms", 1)];
+            "The maximum time a record can remain uncompacted.", from &[("log.cleaner.max.compaction.lag.ms", 1)];
         "max.decompressed.message.bytes" max_decompressed_message_bytes: i32 = "2147483639", Between(1, 2147483639),
             PerTopic, CHECKED_WHEN_PRODUCED,
-            "Largest record accepted in a compressed batch, in bytes, decompressed.",
+            "The maximum decompressed size of a single record in a compressed batch.",
             from &[("max.decompressed.message.bytes", 1)];
         "max.message.bytes" max_message_bytes: i32 = "1048588", AtLeast(0), PerTopic, Yes,
-            "Largest record batch accepted, in bytes, compressed.", from &[("message.max.bytes", 1)];
+            "The maximum size of a record batch, after compression.", from &[("message.max.bytes", 1)];
         "message.timestamp.after.max.ms" message_timestamp_after_max_ms: i64 = "3600000", AtLeast(0), PerTopic, Yes,
-            "How far ahead of the broker's clock a record's timestamp may be.",
+            "How far a record's timestamp may be ahead of the broker's clock.",
             from &[("log.message.timestamp.after.max.ms", 1)];
         "message.timestamp.before.max.ms" message_timestamp_before_max_ms: i64 = "9223372036854775807", AtLeast(0),
             PerTopic, Yes,
-            "How far behind the broker's clock a record's timestamp may be.",
+            "How far a record's timestamp may be behind the broker's clock.",
             from &[("log.message.timestamp.before.max.ms", 1)];
         "message.timestamp.type" message_timestamp_type: TimestampType = "CreateTime", OneOf(TIMESTAMPS), PerTopic,
             Yes,
-            "Whose clock stamps a record: the producer's or the broker's.", from &[("log.message.timestamp.type", 1)];
+            "Whether record timestamps are set by the producer (CreateTime) or by the broker (LogAppendTime).",
+            from &[("log.message.timestamp.type", 1)];
         "min.cleanable.dirty.ratio" min_cleanable_dirty_ratio: f64 = "0.5", Ratio, PerTopic, Yes,
-            "Share of uncompacted bytes from which the log is compacted.",
+            "The fraction of the log that must be dirty (not yet compacted) before the log is compacted.",
             from &[("log.cleaner.min.cleanable.ratio", 1)];
         "min.compaction.lag.ms" min_compaction_lag_ms: i64 = "0", AtLeast(0), PerTopic, Yes,
-            "How long a record is safe from compaction.", from &[("log.cleaner.min.compaction.lag.ms", 1)];
+            "The minimum age of a record before it can be compacted.", from &[("log.cleaner.min.compaction.lag.ms", 1)];
         "min.insync.replicas" min_insync_replicas: i32 = "1", AtLeast(1), PerTopic, Yes,
-            "In-sync replicas needed to accept a record sent with acks=all; never more than the replicas there are.",
+            "The number of in-sync replicas required to accept a write with acks=all. The effective value is capped at \
+             the replication factor.",
             from &[("min.insync.replicas", 1)];
         hidden "mirror.replication.throttled.replicas" mirror_replication_throttled_replicas: Vec<String> = "", Any,
-            PerTopic, Ignored("mirror.replication.throttled.rate holds for every partition"),
-            "The replicas of a mirror that are throttled.";
+            PerTopic, Ignored("mirror.replication.throttled.rate applies to all partitions"),
+            "The replicas of a mirrored topic that are throttled.";
         hidden "mirror.unclean.leader.election.enable" mirror_unclean_leader_election_enable: bool = "false", Any,
             PerTopic, Yes,
-            "Whether a mirror drops the records that its source has lost. Otherwise their partition fails.";
+            "Whether a mirror truncates records that its source has lost. If false, mirroring of the affected \
+             partition fails.";
         hidden "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, PerTopic, Yes,
-            "Whether replicas count a record as soon as they have it in memory, as Kafka's do. A crash of all of them \
-             may lose it. Transactions, compacted topics and internal topics always wait for the sync. Turn it on \
-             only when every controller runs a version that has this setting.",
+            "Whether replicas acknowledge a record as soon as it is in memory, before it is synced to disk, as in \
+             Kafka. The record can be lost if all replicas crash. Transactions, compacted topics and internal topics \
+             always wait for the sync. Enable this only after every controller runs a version that supports it.",
             from &[("ottla.ack.from.memory", 1)];
         hidden "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1),
             PerTopic, Yes,
-            "Most bytes that a compressed batch may decode to; -1 means 100 times max.message.bytes, and at least \
-             100 MiB.",
+            "The maximum decompressed size of a record batch. -1 means 100 times max.message.bytes, but at least 100 \
+             MiB.",
             from &[("ottla.max.decompressed.batch.bytes", 1)];
         "preallocate" preallocate: bool = "false", Any, PerTopic, Ignored(NO_SEGMENTS),
-            "Whether the file of a segment is created at full size.", from &[("log.preallocate", 1)];
+            "Whether segment files are preallocated to their full size.", from &[("log.preallocate", 1)];
         "remote.copy.lag.bytes" remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), PerTopic, Yes,
-            "Newer bytes behind which records are copied to remote storage; -1 means local.retention.bytes.",
+            "Records are uploaded to tiered storage once this much newer data has been written. -1 uses \
+             local.retention.bytes.",
             from &[("log.remote.copy.lag.bytes", 1)];
         "remote.copy.lag.ms" remote_copy_lag_ms: i64 = "0", AtLeast(-1), PerTopic, Yes,
-            "Age from which records are copied to remote storage; -1 means local.retention.ms.",
+            "The age at which records are uploaded to tiered storage. -1 uses local.retention.ms.",
             from &[("log.remote.copy.lag.ms", 1)];
         "remote.log.copy.disable" remote_log_copy_disable: bool = "false", Any, PerTopic, Yes,
-            "Whether copying to remote storage is stopped.";
+            "Whether uploads to tiered storage are paused for this topic.";
         "remote.log.delete.on.disable" remote_log_delete_on_disable: bool = "false", Any, PerTopic, Yes,
-            "Whether remote data is deleted when tiering is turned off.";
+            "Whether the topic's data in tiered storage is deleted when tiering is disabled.";
         "remote.storage.enable" remote_storage_enable: bool = "false", Any, PerTopic, Yes,
-            "Whether old parts of the log move to remote storage, which ottla.tier.url names.";
+            "Whether this topic uses tiered storage. Requires ottla.tier.url on the brokers.";
         "retention.bytes" retention_bytes: i64 = "-1", Any, PerTopic, Yes,
-            "Size above which a partition loses its oldest records; negative for no limit.",
+            "The partition size above which the oldest records are deleted. A negative value means no size limit.",
             from &[("log.retention.bytes", 1)];
         "retention.ms" retention_ms: i64 = "604800000", AtLeast(-1), PerTopic, Yes,
-            "Age after which records are deleted; -1 for never.",
+            "How long records are retained before they are deleted. -1 means no time limit.",
             from &[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)];
         "segment.bytes" segment_bytes: i32 = "1073741824", AtLeast(1048576), PerTopic,
-            Partly("bounds a batch, a run in the tier, and how much of a compacted log is active"),
-            "Size of a log segment.", from &[("log.segment.bytes", 1)];
+            Partly("there are no segment files; this limits the batch size, the size of each range uploaded to tiered \
+                    storage, and the active part of a compacted log"),
+            "The maximum size of a log segment.", from &[("log.segment.bytes", 1)];
         "segment.index.bytes" segment_index_bytes: i32 = "10485760", AtLeast(4), PerTopic, Partly(SMALL_INDEX),
-            "Size of an offset index.", from &[("log.index.size.max.bytes", 1)];
+            "The maximum size of a segment's offset index.", from &[("log.index.size.max.bytes", 1)];
         "segment.jitter.ms" segment_jitter_ms: i64 = "0", AtLeast(0), PerTopic, Ignored(NO_SEGMENTS),
-            "Random part of the age at which a segment is closed.",
+            "The maximum random jitter applied to the segment roll time.",
             from &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)];
         "segment.ms" segment_ms: i64 = "604800000", AtLeast(1), PerTopic,
-            Partly("bounds the time that records stored together, uncompacted or waiting for the tier may span"),
-            "Age at which a segment is closed.", from &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)];
+            Partly("there are no segment files; this limits the time span of records that are stored together, await \
+                    compaction, or await upload to tiered storage"),
+            "The age at which a log segment is rolled.", from &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)];
         "unclean.leader.election.enable" unclean_leader_election_enable: bool = "false", Any, PerTopic,
             Yes,
-            "Whether a replica out of sync may lead when no other is left.",
+            "Whether an out-of-sync replica can become leader when no in-sync replica is available. This can lose \
+             data.",
             from &[("unclean.leader.election.enable", 1)];
     }
     section "Tiered topics" {
         hidden "ottla.tier.fetch.back" ottla_tier_fetch_back: bool = "false", Any, PerTopic, Yes,
-            "Whether every replica fetches back what is only in the tier. Once that is done, \
-             remote.storage.enable=false is accepted and loses nothing.";
+            "Whether every replica downloads the records that exist only in tiered storage. Once this completes, you \
+             can set remote.storage.enable=false without losing data.";
     }
     section "Encrypted topics" {
         hidden "ottla.encrypt" ottla_encrypt: bool = "false", Any, PerTopic, Yes,
-            "Whether the topic's records are encrypted on disk, in backups and in the tier. Those that it has already \
-             are rewritten. Every node needs ottla.encryption.root.key.",
+            "Whether the topic's records are encrypted on disk, in backups and in tiered storage. Existing records are \
+             rewritten. Requires ottla.encryption.root.key on every node.",
             from &[("ottla.encrypt", 1)];
     }
-    section "Schemas of topics" {
+    section "Schema validation" {
         hidden "confluent.key.schema.validation" confluent_key_schema_validation: bool = "false", Any,
             PerTopic, Yes,
-            "Whether a key is refused unless it has the id of a schema that is registered under its subject.";
+            "Whether a record is rejected unless its key carries the ID of a schema registered under the key's \
+             subject.";
         hidden "confluent.key.subject.name.strategy"
             confluent_key_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
-            "How the subject of a key is named; TopicNameStrategy if neither this nor Redpanda's setting says.";
+            "The subject naming strategy for record keys. Defaults to TopicNameStrategy unless the equivalent Redpanda \
+             setting is set.";
         hidden "confluent.value.schema.validation" confluent_value_schema_validation: bool = "false", Any,
             PerTopic, Yes,
-            "Whether a value is refused unless it has the id of a schema that is registered under its subject.";
+            "Whether a record is rejected unless its value carries the ID of a schema registered under the value's \
+             subject.";
         hidden "confluent.value.subject.name.strategy"
             confluent_value_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
-            "How the subject of a value is named; TopicNameStrategy if neither this nor Redpanda's setting says.";
+            "The subject naming strategy for record values. Defaults to TopicNameStrategy unless the equivalent \
+             Redpanda setting is set.";
         hidden "redpanda.key.schema.id.validation" redpanda_key_schema_id_validation: bool = "false", Any,
             PerTopic, Yes,
-            "The same as confluent.key.schema.validation.";
+            "Equivalent to confluent.key.schema.validation.";
         hidden "redpanda.key.subject.name.strategy"
             redpanda_key_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
-            "The same as confluent.key.subject.name.strategy, and goes before it.";
+            "Equivalent to confluent.key.subject.name.strategy, and takes precedence over it.";
         hidden "redpanda.value.schema.id.validation" redpanda_value_schema_id_validation: bool = "false", Any,
             PerTopic, Yes,
-            "The same as confluent.value.schema.validation.";
+            "Equivalent to confluent.value.schema.validation.";
         hidden "redpanda.value.subject.name.strategy"
             redpanda_value_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
-            "The same as confluent.value.subject.name.strategy, and goes before it.";
+            "Equivalent to confluent.value.subject.name.strategy, and takes precedence over it.";
     }
 }
 
@@ -1785,92 +1837,94 @@ settings! {
     section "Groups" {
         "consumer.session.timeout.ms" consumer_session_timeout_ms: i32 = "45000", AtLeast(1), PerGroup,
             Yes,
-            "Silence after which a member is removed.",
+            "How long a consumer group member can go without a heartbeat before it is removed.",
             from &[("group.consumer.session.timeout.ms", 1)];
         "consumer.heartbeat.interval.ms" consumer_heartbeat_interval_ms: i32 = "5000", AtLeast(1), PerGroup,
             Yes,
-            "Heartbeat interval given to members.",
+            "The interval at which consumer group members are told to send heartbeats.",
             from &[("group.consumer.heartbeat.interval.ms", 1)];
         "consumer.assignment.interval.ms" consumer_assignment_interval_ms: i32 = "1000", AtLeast(0), PerGroup,
             Yes,
-            "Shortest time between two assignments.",
+            "The minimum time between assignment computations for a consumer group.",
             from &[("group.consumer.assignment.interval.ms", 1)];
         "share.session.timeout.ms" share_session_timeout_ms: i32 = "45000", AtLeast(1), PerGroup, Yes,
-            "Silence after which a member is removed.",
+            "How long a share group member can go without a heartbeat before it is removed.",
             from &[("group.share.session.timeout.ms", 1)];
         "share.heartbeat.interval.ms" share_heartbeat_interval_ms: i32 = "5000", AtLeast(1), PerGroup,
             Yes,
-            "Heartbeat interval given to members.",
+            "The interval at which share group members are told to send heartbeats.",
             from &[("group.share.heartbeat.interval.ms", 1)];
         "share.record.lock.duration.ms" share_record_lock_duration_ms: i32 = "30000", AtLeast(1000), PerGroup,
             Yes,
-            "How long a record is locked for the consumer that has it.",
+            "How long a share consumer holds the lock on a record it has acquired.",
             from &[("group.share.record.lock.duration.ms", 1)];
         "share.delivery.count.limit" share_delivery_count_limit: i32 = "5", AtLeast(2), PerGroup, Yes,
-            "How often a record is delivered before it is given up.",
+            "The maximum number of times a record is delivered to a share group.",
             from &[("group.share.delivery.count.limit", 1)];
         "share.partition.max.record.locks" share_partition_max_record_locks: i32 = "2000", AtLeast(100), PerGroup,
             Yes,
-            "Most records of a partition locked at once.",
+            "The maximum number of records that a share group can have locked in one partition.",
             from &[("group.share.partition.max.record.locks", 1)];
         "share.auto.offset.reset" share_auto_offset_reset: String = "latest", AUTO_OFFSET_RESET, PerGroup,
             Yes,
-            "Where a share partition starts: earliest, latest, or so long ago.";
+            "Where a share group starts reading a partition for the first time: at the earliest offset, at the latest \
+             offset, or a given duration in the past.";
         "share.isolation.level" share_isolation_level: String = "read_uncommitted", OneOf(ISOLATIONS), PerGroup,
             Yes,
-            "Whether records of open or aborted transactions are delivered.";
+            "Whether records from open or aborted transactions are delivered (read_uncommitted) or not \
+             (read_committed).";
         "share.renew.acknowledge.enable" share_renew_acknowledge_enable: bool = "true", Any, PerGroup,
             Yes,
-            "Whether a consumer may renew the lock of a record.";
+            "Whether a share consumer can renew its lock on a record.";
         "share.assignment.interval.ms" share_assignment_interval_ms: i32 = "1000", AtLeast(0), PerGroup,
             Yes,
-            "Shortest time between two assignments.",
+            "The minimum time between assignment computations for a share group.",
             from &[("group.share.assignment.interval.ms", 1)];
         "streams.session.timeout.ms" streams_session_timeout_ms: i32 = "45000", AtLeast(1), PerGroup,
             Yes,
-            "Silence after which a member is removed.",
+            "How long a streams group member can go without a heartbeat before it is removed.",
             from &[("group.streams.session.timeout.ms", 1)];
         "streams.heartbeat.interval.ms" streams_heartbeat_interval_ms: i32 = "5000", AtLeast(1), PerGroup,
             Yes,
-            "Heartbeat interval given to members.",
+            "The interval at which streams group members are told to send heartbeats.",
             from &[("group.streams.heartbeat.interval.ms", 1)];
         "streams.num.standby.replicas" streams_num_standby_replicas: i32 = "0", AtLeast(0), PerGroup,
             Yes,
-            "Standby tasks of each stateful task.",
+            "How many standby copies of each stateful task are maintained.",
             from &[("group.streams.num.standby.replicas", 1)];
         "streams.initial.rebalance.delay.ms" streams_initial_rebalance_delay_ms: i32 = "3000", AtLeast(0), PerGroup,
             Yes,
-            "How long an empty group waits for more members.",
+            "How long an empty streams group waits for more members to join before its first rebalance.",
             from &[("group.streams.initial.rebalance.delay.ms", 1)];
         "streams.assignment.interval.ms" streams_assignment_interval_ms: i32 = "1000", AtLeast(0), PerGroup,
             Yes,
-            "Shortest time between two assignments.",
+            "The minimum time between assignment computations for a streams group.",
             from &[("group.streams.assignment.interval.ms", 1)];
         "streams.assignor.name" streams_assignor_name: Option<String> = null, Any, PerGroup, Yes,
-            "The assignor of the group.",
-            from &[("group.streams.assignors", 1)];
+            "The task assignor for this streams group.", from &[("group.streams.assignors", 1)];
         "streams.rack.aware.assignment.tags" streams_rack_aware_assignment_tags: Vec<String> = "", Distinct, PerGroup,
             Yes,
-            "Client tags over which standby tasks are spread.",
+            "The client tags used to spread standby tasks across racks.",
             from &[("group.streams.rack.aware.assignment.tags", 1)];
         hidden "streams.task.offset.interval.ms" streams_task_offset_interval_ms: i32 = "60000", AtLeast(1), PerGroup,
             Yes,
-            "How often members report how far they have restored tasks.",
+            "The interval at which members of a streams group report the restore progress of their tasks.",
             from &[("group.streams.task.offset.interval.ms", 1)];
         hidden "streams.num.warmup.replicas" streams_num_warmup_replicas: i32 = "2", AtLeast(0), PerGroup,
             Ignored(NO_WARMUP),
-            "Most warm-up tasks of the group.",
-            from &[("group.streams.num.warmup.replicas", 1)];
+            "The maximum number of warm-up tasks in a streams group.", from &[("group.streams.num.warmup.replicas", 1)];
         hidden "streams.acceptable.recovery.lag" streams_acceptable_recovery_lag: i64 = "10000", AtLeast(0), PerGroup,
             Yes,
-            "How far behind a task may be to count as restored, in offsets.",
+            "The maximum lag, in offsets, at which a task is considered caught up.",
             from &[("group.streams.acceptable.recovery.lag", 1)];
         "errors.deadletterqueue.topic.name" errors_deadletterqueue_topic_name: String = "", Any, PerGroup,
             Yes,
-            "The topic that takes records which a share group gives up; empty for none.";
+            "The dead-letter topic for records that the share group fails to process. An empty value disables \
+             dead-lettering.";
         "errors.deadletterqueue.copy.record.enable" errors_deadletterqueue_copy_record_enable: bool = "false", Any,
             PerGroup, Yes,
-            "Whether that topic gets the record itself, or only what is known of it.";
+            "Whether dead-letter records include a copy of the original record. If false, they contain only its \
+             metadata.";
     }
 }
 
@@ -1882,11 +1936,12 @@ settings! {
 
     section "Client metrics" {
         "metrics" metrics: Vec<String> = "", Distinct, PerSubscription, Yes,
-            "Prefixes of the names of the metrics that clients shall push; * for all of them.";
+            "The name prefixes of the metrics that clients should push. `*` selects all metrics.";
         "interval.ms" interval_ms: i32 = "300000", Any, PerSubscription, Yes,
-            "Time between two pushes of a client, from 100 to 3600000.";
+            "The interval at which clients push metrics, from 100 to 3600000.";
         "match" match_: Vec<String> = "", Distinct, PerSubscription, Yes,
-            "Which clients are meant, as attribute=regex; all of them must hold.";
+            "The clients that this subscription applies to, as attribute=regex patterns. A client must match all of \
+             them.";
     }
 }
 

@@ -56,7 +56,7 @@ impl Config {
         let foreign = overrides.iter().filter(|(name, _)| foreign_topics::is_foreign(name)).map(|(name, value)| {
             let (name, value, source) = (name.clone(), Some(value.clone()), SettingSource::Topic.code());
             let synonyms = vec![Synonym { name: name.clone(), value: value.clone(), source }];
-            let (kind, documentation) = (SettingType::String.code(), "A setting of another broker. It has no effect.");
+            let (kind, documentation) = (SettingType::String.code(), "Accepted for compatibility; has no effect.");
             Described { name, value, read_only: false, source, sensitive: false, kind, documentation, synonyms }
         });
         listed.map(|row| self.describe_own(row, overrides, SettingSource::Topic)).chain(foreign).collect()

@@ -4,19 +4,19 @@
 
 use super::table::{BROKER_ROWS, topic_row};
 
-const OLD_ADDRESS: &str = "Kafka 3.0 removed it; use listeners and advertised.listeners";
+const OLD_ADDRESS: &str = "it was removed in Kafka 3.0; use listeners and advertised.listeners";
 const OWN_TIER: &str = "tiered storage is built in; see ottla.tier.url and ottla.tier.credentials";
 
 /// Keys that are no typing mistakes, with why they have no effect. One that ends with a dot is a prefix.
 const FOREIGN: [(&str, &str); 12] = [
-    ("zookeeper.", "ZooKeeper is not used; several nodes form one cluster through controller.quorum.voters"),
-    ("jmx.", "there is no JVM; metrics are served over HTTP, see ottla.metrics.listener"),
-    ("log4j.", "there is no JVM; the variable OTTLA_LOG says what is logged"),
+    ("zookeeper.", "Ottla does not use ZooKeeper; use controller.quorum.voters to form a cluster"),
+    ("jmx.", "Ottla does not support JMX; metrics are served over HTTP on ottla.metrics.listener"),
+    ("log4j.", "Ottla does not use Log4j; set log levels with the OTTLA_LOG environment variable"),
     ("rsm.config.", OWN_TIER),
-    ("rlmm.config.", "the list of what is in the tier is part of the cluster's metadata"),
+    ("rlmm.config.", "tiered storage metadata is part of the cluster metadata"),
     ("confluent.tier.", OWN_TIER),
-    ("security.protocol", "it is a setting of clients; a broker has listener.security.protocol.map"),
-    ("cluster.id", "the id of a new cluster comes from the variable CLUSTER_ID, or from `ottla storage format`"),
+    ("security.protocol", "it is a client setting; brokers use listener.security.protocol.map"),
+    ("cluster.id", "set a new cluster's ID with the CLUSTER_ID environment variable or `ottla storage format`"),
     ("advertised.host.name", OLD_ADDRESS),
     ("advertised.port", OLD_ADDRESS),
     ("host.name", OLD_ADDRESS),
@@ -30,11 +30,11 @@ pub fn warning(name: &str, place: &str) -> String {
         return format!("`{name}`, set {place}, has no effect: {reason}");
     }
     if let Some(row) = topic_row(name).filter(|_| nearest(name).is_none()) {
-        let default = row.synonyms.first().map(|(key, _)| format!(", whose default is `{key}`")).unwrap_or_default();
-        return format!("`{name}`, set {place}, has no effect: it is a setting of topics{default}");
+        let default = row.synonyms.first().map(|(key, _)| format!("; on a broker, use `{key}`")).unwrap_or_default();
+        return format!("`{name}`, set {place}, has no effect: it is a topic setting{default}");
     }
     let guess = nearest(name).map(|known| format!("; did you mean `{known}`?")).unwrap_or_default();
-    format!("`{name}`, set {place}, is not a setting known here and has no effect{guess}")
+    format!("`{name}`, set {place}, is not a setting that Ottla recognizes and is ignored{guess}")
 }
 
 /// The key that differs from `name` in at most a quarter of its letters, and least of all.
@@ -52,7 +52,7 @@ mod tests {
         let is_explained = |name| warning(name, "here").contains("set here, has no effect: ");
         assert_eq!(["zookeeper.connect", "jmx.port", "port"].map(is_explained), [true; 3]);
         assert_eq!(["rsm.config.s3.region", "remote.storage.enable"].map(is_explained), [true; 2]);
-        assert!(warning("retention.ms", "here").ends_with("of topics, whose default is `log.retention.ms`"));
+        assert!(warning("retention.ms", "here").ends_with("setting; on a broker, use `log.retention.ms`"));
         assert_eq!(["zookeeper", "ports", "num.partitons"].map(is_explained), [false; 3]);
     }
 }
