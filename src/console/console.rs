@@ -153,10 +153,10 @@ fn log_form(request: &SiteRequest, caller: &Caller, outcome: &PageOutcome) {
     let outcome = match outcome {
         Ok(PageAnswer::Done { notice, .. }) => format!("{notice:.1000}"),
         Ok(PageAnswer::Page(page)) => format!("status {}", page.status()),
-        Ok(_) => "begun".into(),
+        Ok(_) => "started".into(),
         Err(failure) => format!("status {}", failure.status),
     };
-    tracing::info!(?principal, %host, page, outcome, "form sent to the console");
+    tracing::info!(?principal, %host, page, outcome, "console form submitted");
 }
 
 fn secured(response: WebResponse) -> WebResponse {
@@ -166,21 +166,22 @@ fn secured(response: WebResponse) -> WebResponse {
 fn failure_page(request: &SiteRequest, failure: &PageFailure) -> ConsolePage {
     let (title, advice): (&str, Markup) = match failure.status {
         403 => (
-            "Not allowed",
+            "Access denied",
             html! {
-                "The console has only your rights. " a href={ (request.caller.root) "refusals" } { "Refusals" }
-                " shows the command with which an administrator can allow this."
+                "The console uses your own permissions. "
+                a href={ (request.caller.root) "refusals" } { "Rejected requests" }
+                " shows the command that an administrator can run to grant access."
             },
         ),
-        429 => ("Too many requests", html! { "Nothing has changed. Try again in a moment." }),
-        404 => ("Not found", html! { "It may have been deleted, or you may lack the right to describe it." }),
+        429 => ("Too many requests", html! { "No changes were made. Try again in a moment." }),
+        404 => ("Not found", html! { "It may have been deleted, or you may not have permission to see it." }),
         500.. => (
-            "The cluster has not answered",
+            "No response from the cluster",
             html! {
-                "Try again. The " a href=(request.caller.root) { "overview" } " shows which nodes are missing."
+                "Try again. The " a href=(request.caller.root) { "overview" } " shows which nodes are down."
             },
         ),
-        _ => ("That did not work", html! { "Nothing has changed. Go back, and correct it." }),
+        _ => ("Request failed", html! { "No changes were made. Go back and correct your input." }),
     };
     let entry = MenuEntry::of_path(request.path.first().map_or("", String::as_str));
     ConsolePage::new(entry, title).failed(failure).body(html! { p.muted { (advice) } })

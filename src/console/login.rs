@@ -55,7 +55,7 @@ pub(crate) fn ask_for(request: &SiteRequest) -> WebResponse {
     match (request.caller.is_from_elsewhere, is_page) {
         (true, _) => go_on(request, &next),
         (_, true) if is_get => see_other(&Link::new(&request.caller.root, &["login"]).with("next", next).to_string()),
-        _ => page(request, &own_path(&next), "", Some(&WebError::new(401, "Log in first"))),
+        _ => page(request, &own_path(&next), "", Some(&WebError::new(401, "Log in to continue"))),
     }
 }
 
@@ -66,10 +66,10 @@ async fn log_in(request: &mut SiteRequest, next: &str) -> WebResponse {
     };
     let (visitor, user) = (&request.caller, form.get("username").unwrap_or_default().trim());
     let (begun, why) = match form.get("token") {
-        Some(token) => (visitor.log_in_by_token(token.trim()).await, "The broker does not accept this token"),
+        Some(token) => (visitor.log_in_by_token(token.trim()).await, "Invalid or expired token"),
         None => {
             let begun = visitor.log_in(user, form.get("password").unwrap_or_default()).await;
-            (begun, "The user name or the password is wrong")
+            (begun, "Invalid username or password")
         }
     };
     match begun {
@@ -101,7 +101,7 @@ fn page(request: &SiteRequest, next: &str, user: &str, refused: Option<&WebError
             }
             @if ways.by_password {
                 form.stack method="post" action=(to("login")) {
-                    label.field { "User name" input name="username" value=(user) autocomplete="username"
+                    label.field { "Username" input name="username" value=(user) autocomplete="username"
                         autocapitalize="none" required autofocus[!ways.by_provider]; }
                     label.field { "Password"
                         input type="password" name="password" autocomplete="current-password" required; }
@@ -113,14 +113,14 @@ fn page(request: &SiteRequest, next: &str, user: &str, refused: Option<&WebError
                     summary { "Use a token" }
                     form.stack method="post" action=(to("login")) {
                         label.field { "Token" input type="password" name="token" autocomplete="off" required; }
-                        button { "Use the token" }
+                        button { "Log in with token" }
                     }
                 }
             }
             @if ways.by_password || ways.by_token {
-                p.muted { "Use the login of your Kafka clients. You will see what they may see." }
+                p.muted { "Log in with your Kafka credentials. The same permissions apply here." }
             } @else {
-                p { "This broker takes logins only over https, or with a client certificate in your browser." }
+                p { "To log in to this broker, use HTTPS or install a client certificate in your browser." }
             }
         } }
     };

@@ -55,7 +55,7 @@ impl OwnNames {
 
     pub(crate) fn check_host(&self, headers: &HeaderMap) -> Result<(), WebError> {
         let host = header(headers, "host").unwrap_or_default();
-        let why = || format!("This broker does not know itself as '{host}': add the name to ottla.http.allowed.hosts");
+        let why = || format!("Host '{host}' is not allowed: add it to ottla.http.allowed.hosts");
         self.has(host).then_some(()).ok_or_else(|| WebError::new(421, why()))
     }
 
@@ -69,7 +69,7 @@ impl OwnNames {
         let (origin, site) = (header(headers, "origin"), header(headers, "sec-fetch-site"));
         match origin.is_none_or(is_own) && site.is_none_or(is_from_here) {
             true => Ok(()),
-            false => Err(WebError::new(40301, "A request from a web page of another Origin is refused")),
+            false => Err(WebError::new(40301, "Cross-origin requests are not allowed: the Origin does not match")),
         }
     }
 

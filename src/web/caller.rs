@@ -108,7 +108,7 @@ impl Caller {
 
     /// Fails once the login has ended. A request that lasts asks before each step.
     pub async fn check_login(&self) -> Result<(), WebError> {
-        const ENDED: &str = "Unauthorized: the session has ended, the token has expired, or the credentials changed";
+        const ENDED: &str = "Unauthorized: the session ended, the token expired, or the credentials changed";
         match &self.login {
             Some(is_valid) if !is_valid().await => Err(WebError::new(40101, ENDED)),
             _ => Ok(()),

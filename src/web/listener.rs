@@ -129,11 +129,12 @@ impl WebListener {
         match at.is_encrypted {
             Some(true) if logins.tls().is_none() => {
                 return Err(
-                    "https needs a Kafka listener with TLS (ottla.http.login.listeners), and there is none".into()
+                    "https requires a Kafka listener with TLS, but none is configured (ottla.http.login.listeners)"
+                        .into(),
                 );
             }
             Some(false) if !logins.allows_plain() => {
-                return Err("the Kafka listeners (ottla.http.login.listeners) demand TLS: use https".into());
+                return Err("the Kafka listeners (ottla.http.login.listeners) require TLS: use https".into());
             }
             _ => {}
         }
@@ -161,8 +162,8 @@ impl WebListener {
     /// The URL and who may use it, for the log.
     pub fn describe(&self) -> String {
         let scheme = if self.allows_plain { "http" } else { "https" };
-        let also = if self.allows_plain && self.logins.tls().is_some() { ", and by https" } else { "" };
-        let login = if self.logins.needs_login() { "with the broker's logins" } else { "without a login" };
+        let also = if self.allows_plain && self.logins.tls().is_some() { ", https also accepted" } else { "" };
+        let login = if self.logins.needs_login() { "authentication required" } else { "no authentication" };
         format!("{scheme}://{} ({login}{also})", self.address)
     }
 
@@ -196,7 +197,7 @@ impl WebClient {
         let connection = Arc::clone(&self.connection);
         let mut stream: Box<dyn Duplex> = Box::new(WatchedStream { first: Some(first), stream, connection });
         if first == HANDSHAKE {
-            let tls = self.listener.logins.tls().ok_or("the client speaks TLS, and no Kafka listener has it")?;
+            let tls = self.listener.logins.tls().ok_or("the client uses TLS, but no Kafka listener has TLS enabled")?;
             let refused = |why: &String| tracing::info!(peer = %self.peer, "HTTP connection closed: {why}");
             (stream, self.channel.certified) = tls.accept_any_client(stream).await.inspect_err(refused)?;
             self.channel.is_encrypted = true;
@@ -265,7 +266,7 @@ impl WebClient {
     /// Keeps a principal from occupying every connection with requests that last.
     fn slot(&self, caller: Option<&Caller>) -> Result<Option<FairPermit>, WebError> {
         let take = |caller: &Caller| {
-            let busy = || format!("Too many requests of {} are in progress on this port. Try again", caller.name());
+            let busy = || format!("Too many concurrent requests from {} on this port. Try again later", caller.name());
             self.listener.slots.try_take(caller.owner(), 1).ok_or_else(|| WebError::new(42901, busy()))
         };
         caller.filter(|caller| !caller.owner().is_empty()).map(take).transpose()
@@ -273,7 +274,7 @@ impl WebClient {
 
     fn check_encryption(&self) -> Result<(), WebError> {
         let is_allowed = self.channel.is_encrypted || self.listener.allows_plain;
-        is_allowed.then_some(()).ok_or_else(|| WebError::new(400, "This port speaks only TLS: use https"))
+        is_allowed.then_some(()).ok_or_else(|| WebError::new(400, "This port requires TLS: use https"))
     }
 
     fn served<C>(

@@ -133,7 +133,7 @@ impl WebLogins {
         let named: Vec<_> = config.broker().ottla_http_login_listeners.iter().map(|name| name.to_uppercase()).collect();
         let of_clients = || config.listeners().iter().filter(|listener| !listener.controller);
         if let Some(name) = named.iter().find(|name| !of_clients().any(|listener| listener.name == **name)) {
-            return Err(format!("{KEY}: {name} is not one of this node's listeners for clients"));
+            return Err(format!("{KEY}: {name} is not a client listener on this node"));
         }
         let chosen = of_clients().filter(|listener| named.is_empty() || named.contains(&listener.name));
         let lending = chosen.map(|listener| {
@@ -185,8 +185,8 @@ impl WebLogins {
         match &channel.certified {
             Some(user) if without.iter().any(|listener| self.lends_tls(listener)) => Ok(Principal::user(user)),
             _ if !self.needs_login() => Ok(Principal::anonymous()),
-            _ if with_sasl.is_empty() => Err(WebError::new(40101, "Unauthorized: a client certificate is needed")),
-            _ => Err(WebError::new(40101, "Unauthorized: log in as a user of the broker, by Basic or Bearer")),
+            _ if with_sasl.is_empty() => Err(WebError::new(40101, "Unauthorized: a client certificate is required")),
+            _ => Err(WebError::new(40101, "Unauthorized: send Kafka credentials with Basic or Bearer auth")),
         }
     }
 
@@ -262,11 +262,11 @@ impl WebLogins {
         let header = std::str::from_utf8(header).unwrap_or_default();
         match header.split_once(' ').map(|(scheme, proof)| (scheme.to_ascii_lowercase(), proof.trim())) {
             Some((scheme, proof)) if scheme == "basic" => {
-                let (user, password) = basic(proof).ok_or("Basic is not followed by user:password in base64")?;
+                let (user, password) = basic(proof).ok_or("Basic credentials must be base64-encoded user:password")?;
                 self.by_password(offered, &user, &password).await
             }
             Some((scheme, token)) if scheme == "bearer" => self.by_token(offered, token, None),
-            _ => Err("Authorization is neither Basic nor Bearer".into()),
+            _ => Err("unsupported Authorization scheme: expected Basic or Bearer".into()),
         }
     }
 
@@ -283,7 +283,7 @@ impl WebLogins {
             Some(id) => TokenRules { audiences: vec![id.into()], ..TokenRules::clone(rules) }.holder(token, now_ms),
             None => rules.holder(token, now_ms),
         });
-        let holder = holders.reduce(Result::or).ok_or_else(|| format!("no listener of {KEY} checks tokens"))??;
+        let holder = holders.reduce(Result::or).ok_or_else(|| format!("no listener in {KEY} validates tokens"))??;
         let basis = LoginBasis::Token { expires_ms: holder.expires_ms };
         Ok(ProvenLogin { principal: Principal::of_token(&holder), basis })
     }
@@ -295,7 +295,7 @@ impl WebLogins {
         password: &str,
     ) -> Result<ProvenLogin, String> {
         if user.len() > USER_BYTES_MAX {
-            return Err(format!("a user name of {} bytes", user.len()));
+            return Err(format!("the username is too long ({} bytes)", user.len()));
         }
         let basis = match offered.iter().find(|one| one.has_plain_user(user, password)) {
             Some(plain) => plain.plain_users.get(user).cloned().map(LoginBasis::Plain),
@@ -344,7 +344,7 @@ impl WebLogins {
     async fn refuse(&self, listener: Option<&str>, peer: SocketAddr, why: &str) -> WebError {
         let Services { env, config, logins, .. } = &*self.services;
         listener.inspect(|listener| logins.failures.note(listener));
-        tracing::info!(%peer, "HTTP request refused: authentication failed: {why}");
+        tracing::info!(%peer, "HTTP request rejected: authentication failed: {why}");
         let delay_ms = config.load().broker().connection_failed_authentication_delay_ms;
         env.sleep(Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0))).await;
         WebError::new(40101, "Unauthorized: invalid credentials")

@@ -80,8 +80,8 @@ impl HttpMemory {
         let bytes_max = self.pool().amount_max(&self.owner);
         if bytes > bytes_max {
             let [needed, most] = [bytes, bytes_max].map(|bytes| byte_size(bytes as u64));
-            let why = format!("The request needs about {needed} of memory, and this node allows {most} for one");
-            return Err(WebError::new(413, format!("{why}. Send a smaller request, or raise ottla.memory.bytes")));
+            let why = format!("The request needs about {needed} of memory, but this node allows {most} per request");
+            return Err(WebError::new(413, format!("{why}. Send a smaller request or increase ottla.memory.bytes")));
         }
         self.env.timeout(wait, permit.resize(bytes)).await.ok_or_else(|| self.exhausted())
     }
@@ -121,8 +121,8 @@ impl HttpMemory {
 
     fn exhausted(&self) -> WebError {
         let size = byte_size(self.pool().size() as u64);
-        let why = format!("This node's {size} for HTTP requests, or your share of them, are in use");
-        WebError::new(42901, format!("{why}. Try again, or raise ottla.memory.bytes"))
+        let why = format!("This node's memory for HTTP requests ({size}), or your share of it, is exhausted");
+        WebError::new(42901, format!("{why}. Try again later or increase ottla.memory.bytes"))
     }
 }
 

@@ -96,9 +96,9 @@ impl OidcProvider {
     pub(crate) fn new(env: &Env, client: OidcClient, rules: Option<&TokenRules>) -> Result<OidcProvider, String> {
         const KEY: &str = "ottla.console.oidc.client.id";
         let keys = rules.and_then(|rules| rules.keys.as_ref());
-        let keys = keys.ok_or(format!("{KEY} needs a Kafka listener that checks signed tokens (OAUTHBEARER)"))?;
+        let keys = keys.ok_or(format!("{KEY} requires a Kafka listener that validates signed tokens (OAUTHBEARER)"))?;
         let issuer = rules.and_then(|rules| rules.issuer.clone()).filter(|issuer| is_url(issuer));
-        let issuer = issuer.ok_or(format!("{KEY} needs the provider's URL in sasl.oauthbearer.expected.issuer"))?;
+        let issuer = issuer.ok_or(format!("{KEY} requires the provider's URL in sasl.oauthbearer.expected.issuer"))?;
         // A person is waiting, and a code counts once.
         let access = keys.access.clone().retrying(0, 0);
         Ok(OidcProvider { env: env.clone(), client, issuer, access, endpoints: Mutex::default() })
@@ -170,9 +170,9 @@ impl OidcProvider {
         let is_as_safe = |url: &str| is_url(url) && (url.starts_with("https:") || self.issuer.starts_with("http:"));
         found.end_session_endpoint.take_if(|url| !is_as_safe(url));
         if found.issuer != self.issuer {
-            return Err(format!("{url} names another issuer, {:?}", found.issuer));
+            return Err(format!("{url} returned an unexpected issuer: {:?}", found.issuer));
         } else if !is_as_safe(&found.authorization_endpoint) || !is_as_safe(&found.token_endpoint) {
-            return Err(format!("{url} names an endpoint that is no https URL"));
+            return Err(format!("{url} returned an endpoint that is not an https URL"));
         }
         Ok(self.endpoints.lock().insert(found).clone())
     }
@@ -180,8 +180,7 @@ impl OidcProvider {
     async fn ask<T: DeserializeOwned>(&self, access: &WebAccess, request: &WebRequest<'_>) -> Result<T, String> {
         let body = web::send(&self.env, access, request).await.map_err(|why| format!("{}: {why}", request.url))?;
         // The message of the parser may quote a token.
-        serde_json::from_slice(&body)
-            .map_err(|_| format!("{}: the answer is not that of an OIDC provider", request.url))
+        serde_json::from_slice(&body).map_err(|_| format!("{}: invalid OIDC response", request.url))
     }
 }
 

@@ -157,7 +157,7 @@ impl RequestBody {
     /// request and the bytes are dropped.
     pub async fn whole(&mut self, cost: fn(&[u8]) -> usize) -> Result<Bytes, WebError> {
         let (env, mut permit) = (self.memory.env().clone(), self.memory.empty_permit());
-        let late = || WebError::new(408, format!("The request's body took more than {WHOLE_TIMEOUT:?} to arrive"));
+        let late = || WebError::new(408, format!("The request body was not received within {WHOLE_TIMEOUT:?}"));
         let body = env.timeout(WHOLE_TIMEOUT, self.collect(&mut permit)).await.ok_or_else(late)??;
         let (cost, body) = match body.len() > UNCOUNTED_BYTES {
             true => self.memory.compute(move || (cost(&body), body)).await,
@@ -239,12 +239,12 @@ pub(crate) fn check_address(head: &Parts) -> Result<(), WebError> {
     let address = head.uri.path_and_query().map_or("", |address| address.as_str());
     match address.matches(['/', '&']).count() {
         ..=ADDRESS_PARTS_MAX => Ok(()),
-        _ => Err(WebError::new(414, format!("The address has more than {ADDRESS_PARTS_MAX} parts"))),
+        _ => Err(WebError::new(414, format!("The URL has more than {ADDRESS_PARTS_MAX} segments and parameters"))),
     }
 }
 
 fn too_large(bytes_max: usize, setting: &'static str) -> Box<dyn Fn() -> WebError + Send + Sync> {
-    Box::new(move || WebError::new(413, format!("The request's body is larger than {bytes_max} bytes{setting}")))
+    Box::new(move || WebError::new(413, format!("The request body is larger than {bytes_max} bytes{setting}")))
 }
 
 /// The scheme that the client has used. A proxy that terminates TLS names it in a header, which needs no trust: it
@@ -267,7 +267,7 @@ pub(crate) fn cookie<'a>(headers: &'a HeaderMap, name: &str) -> Option<&'a str> 
 fn segments(path: &str) -> Result<Vec<String>, WebError> {
     let decoded = |segment| match percent_decode_str(segment).decode_utf8() {
         Ok(text) => Ok(text.into_owned()),
-        Err(_) => Err(WebError::new(400, "The path is not UTF-8")),
+        Err(_) => Err(WebError::new(400, "The URL path is not valid UTF-8")),
     };
     // Clients whose URL ends in a slash send two at the front.
     path.trim_start_matches('/').split_terminator('/').map(decoded).collect()

@@ -96,7 +96,7 @@ pub(crate) async fn accept(
         };
         let host = peer.ip().to_canonical();
         let Some(connection) = connections.admit(number, (host, per_ip_max(host)), env.now()) else {
-            tracing::debug!(%peer, "HTTP connection closed: max.connections.per.ip is reached");
+            tracing::debug!(%peer, "HTTP connection closed: max.connections.per.ip reached");
             continue;
         };
         let served = serve(stream, peer, Arc::clone(&connection));
@@ -146,7 +146,7 @@ impl IncomingBody {
     /// The next piece; `None` at the end. Safe to cancel.
     pub(crate) async fn chunk(&self) -> Result<Option<Bytes>, WebError> {
         while let Some(frame) = poll_fn(|cx| Pin::new(&mut *self.0.lock()).poll_frame(cx)).await {
-            let frame = frame.map_err(|why| WebError::new(400, format!("The request's body is broken: {why}")))?;
+            let frame = frame.map_err(|why| WebError::new(400, format!("Could not read the request body: {why}")))?;
             if let Ok(data) = frame.into_data() {
                 return Ok(Some(data));
             }

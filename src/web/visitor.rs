@@ -149,7 +149,7 @@ impl SiteGate {
                 let mut granted = grant.lock().await;
                 if granted.refreshed.is_none_or(|ended| ended < began) {
                     if let Err(why) = gate.refresh(&id, &mut granted, &channel, peer).await {
-                        tracing::info!(%peer, "a session of the console is not renewed: {why}");
+                        tracing::info!(%peer, "failed to renew console session: {why}");
                     }
                     granted.refreshed = Some(gate.env.now());
                 }
@@ -177,7 +177,7 @@ impl SiteGate {
             None => {
                 let lifetime_ms = issued.lifetime_ms().unwrap_or(ASSUMED_LIFETIME_MS);
                 let basis = LoginBasis::Token { expires_ms: self.env.wall_ms().saturating_add(lifetime_ms) };
-                ProvenLogin { basis, ..self.sessions.lock().login(id, self.env.now()).ok_or("it has ended")? }
+                ProvenLogin { basis, ..self.sessions.lock().login(id, self.env.now()).ok_or("the session has ended")? }
             }
         };
         self.sessions.lock().renew(id, login);
@@ -250,15 +250,15 @@ impl Visitor {
         let kept: Vec<_> = request.cookie(&visitor.cookie_name("login")).unwrap_or_default().splitn(3, '.').collect();
         let (verifier, next) = match kept[..] {
             [state, verifier, next] if query.get("state") == Some(state) => (verifier, next),
-            _ => return Err(WebError::new(400, "This login was not begun in this browser, or took too long")),
+            _ => return Err(WebError::new(400, "This login has expired or was started in another browser")),
         };
         let Some(code) = query.get("code") else {
-            let why = query.get("error_description").or(query.get("error")).unwrap_or("no code");
-            return Err(WebError::new(401, format!("The identity provider has refused the login: {why}")));
+            let why = query.get("error_description").or(query.get("error")).unwrap_or("no authorization code");
+            return Err(WebError::new(401, format!("The identity provider rejected the login: {why}")));
         };
         let issued = visitor.provider()?.redeem(code, &visitor.redirect_uri(), verifier).await.map_err(unreachable)?;
-        let refused = "The broker does not accept the token of the identity provider. Its log says why";
-        let opaque = "The identity provider has sent no ID token: add openid to ottla.console.oidc.scope";
+        let refused = "The broker rejected the identity provider's token. See the broker log for details";
+        let opaque = "The identity provider returned no ID token: add openid to ottla.console.oidc.scope";
         let proof = visitor.provider()?.proof(&issued).ok_or_else(|| WebError::new(401, opaque))?;
         let login = visitor.prove(proof).await.map_err(|_| WebError::new(401, refused))?;
         let mut granted = GrantedTokens::default();
@@ -307,7 +307,7 @@ impl Visitor {
     }
 
     fn provider(&self) -> Result<&OidcProvider, WebError> {
-        let none = || WebError::new(404, "The console has no login by OIDC: ottla.console.oidc.client.id is not set");
+        let none = || WebError::new(404, "OIDC login is disabled: ottla.console.oidc.client.id is not set");
         self.gate.provider.as_ref().ok_or_else(none)
     }
 
@@ -322,6 +322,6 @@ impl Visitor {
 
 /// The reason is for the log: the visitor has not logged in.
 fn unreachable(why: String) -> WebError {
-    tracing::warn!("login to the console by OIDC failed: {why}");
-    WebError::new(502, "The identity provider has not completed the login. The broker's log says why")
+    tracing::warn!("console OIDC login failed: {why}");
+    WebError::new(502, "The request to the identity provider failed. See the broker log for details")
 }

@@ -20,21 +20,21 @@ def users_and_roles(_work: Path, _report: Report) -> None:
     user, role = f"u{MARKUP}", f"r/..{MARKUP}"
     with Tab() as tab:
         tab.go("users")
-        tab.press("Create a user")
-        tab.fill({"Name": user, "Password": SECRET, "Once more": "other"})
+        tab.press("Create user")
+        tab.fill({"Username": user, "Password": SECRET, "Confirm password": "other"})
         with tab.refused(400):
             tab.press("Create")
-        tab.shows("The two passwords differ")
+        tab.shows("The passwords do not match")
         assert SECRET not in tab.page.content()
         tab.audit("user-new")
-        tab.fill({"Password": SECRET, "Once more": SECRET})
+        tab.fill({"Password": SECRET, "Confirm password": SECRET})
         tab.press("Create")
-        tab.shows(f"Created the user {user}", "SCRAM-SHA-512", "No ACL applies")
-        tab.press("Set the password")
-        tab.fill({"Password": SECRET + "2", "Once more": SECRET + "2"})
+        tab.shows(f"Created user {user}", "SCRAM-SHA-512", "No ACLs apply")
+        tab.press("Set password")
+        tab.fill({"Password": SECRET + "2", "Confirm password": SECRET + "2"})
         tab.audit("user-password")
         tab.press("Save")
-        tab.shows("Set the password of")
+        tab.shows("Password set for")
         until("the new password", lambda: _logs_in(user, SECRET + "2"))
         assert not _logs_in(user, SECRET)
         _create_role(tab, role, user)
@@ -46,10 +46,10 @@ def users_and_roles(_work: Path, _report: Report) -> None:
         tab.audit("users")
         tab.press(user)
         tab.press("Delete")
-        tab.page.get_by_label("Also remove its 0 ACLs and 1 membership").check()
+        tab.page.get_by_label("Also remove the user's 0 ACLs and 1 role membership").check()
         tab.audit("user-delete")
-        tab.press("Delete the user")
-        tab.shows("Deleted the user")
+        tab.press("Delete user")
+        tab.shows("Deleted user")
         expect(tab.row(user)).to_have_count(0)
         _delete_role(tab, role)
     assert not any(SECRET in node.log.read_text() for node in site().nodes)
@@ -57,7 +57,7 @@ def users_and_roles(_work: Path, _report: Report) -> None:
 
 def _create_role(tab: Tab, role: str, user: str) -> None:
     tab.go("roles")
-    tab.press("Create a role")
+    tab.press("Create role")
     tab.fill({"Name": role})
     tab.page.get_by_role("radio", name="writer").check()
     with tab.refused(400):
@@ -66,11 +66,11 @@ def _create_role(tab: Tab, role: str, user: str) -> None:
     tab.fill({"Prefix": MARKUP})
     tab.audit("role-new")
     tab.press("Create")
-    tab.shows("Created the role", "No members", "write, describe")
-    for member in (f"Group:{MARKUP}", user):
+    tab.shows("Created role", "No members", "write, describe")
+    for member, principal in ((f"Group:{MARKUP}", f"Group:{MARKUP}"), (user, f"User:{user}")):
         tab.fill({"New member": member})
         tab.press("Assign")
-        tab.shows(f"{member} has the role")
+        tab.shows(f"Assigned role {role} to {principal}")
     tab.shows("2 members", "no client has groups until")
     tab.audit("role")
 
@@ -81,12 +81,12 @@ def _delete_role(tab: Tab, role: str) -> None:
     tab.audit("roles")
     tab.press(role)
     tab.row("Group:").get_by_role("link", name="Remove").press("Enter")
-    tab.press("Remove the member")
-    tab.shows("no longer has the role", "No members")
+    tab.press("Remove member")
+    tab.shows(f"Removed Group:{MARKUP} from role", "No members")
     tab.press("Delete")
     tab.audit("role-delete")
-    tab.press("Delete the role")
-    tab.shows("Deleted the role")
+    tab.press("Delete role")
+    tab.shows("Deleted role")
     expect(tab.row(role)).to_have_count(0)
 
 
@@ -96,7 +96,7 @@ def acl_pages(_work: Path, _report: Report) -> None:
     with Tab() as tab:
         tab.go("acls")
         tab.press("Add ACLs")
-        tab.fill({"Principal": principal, "Permission": "DENY", "Resource": "GROUP", "Name": MARKUP,
+        tab.fill({"Principal": principal, "Permission": "DENY", "Resource type": "GROUP", "Resource name": MARKUP,
                   "Host": "10.0.0.0/8"})
         for operation in ("read", "write", "delete"):
             tab.page.get_by_label(operation, exact=True).check()
@@ -111,11 +111,11 @@ def acl_pages(_work: Path, _report: Report) -> None:
         tab.press("Remove")
         tab.page.get_by_label("delete", exact=True).uncheck()
         tab.audit("acl-remove")
-        tab.press("Remove the ACLs")
+        tab.press("Remove ACLs")
         tab.shows("Removed 1 ACL", "denied delete")
         tab.audit("acls")
         tab.row(principal).get_by_role("link", name="Remove").press("Enter")
-        tab.press("Remove the ACLs")
+        tab.press("Remove ACLs")
         tab.shows("Removed 1 ACL")
         expect(tab.row(principal)).to_have_count(0)
     seen = site().web("console", 2, "reader").get("/acls").body.decode()

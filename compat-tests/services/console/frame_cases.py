@@ -14,7 +14,7 @@ def login(_work: Path, _report: Report) -> None:
         tab.audit("login")
         with tab.refused(401):
             tab.log_in(MARKUP, "wrong")
-        tab.shows("The user name or the password is wrong")
+        tab.shows("Invalid username or password")
         tab.audit("login-refused")
         tab.log_in("reader", "reader-secret")
         expect(tab.page).to_have_url(tab.url + "topics?q=a%2Fb")

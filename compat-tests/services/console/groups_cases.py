@@ -45,10 +45,10 @@ def groups_shown(_work: Path, _report: Report) -> None:
             tab.go(group_page(group))
             tab.shows(text)
         tab.go("topics/shown-orders/activity")
-        expect(tab.page.get_by_role("region", name="Groups")).to_contain_text("shown-new")
+        expect(tab.page.get_by_role("region", name="Consumer groups")).to_contain_text("shown-new")
         with tab.refused(404):
             tab.go(group_page(MARKUP))
-        tab.shows(f"There is no group {MARKUP}")
+        tab.shows(f"Group {MARKUP} not found")
 
 
 def groups_reset(_work: Path, _report: Report) -> None:
@@ -63,7 +63,7 @@ def groups_reset(_work: Path, _report: Report) -> None:
         tab.fill({"Reset to": "time", "Value": MARKUP})
         with tab.refused(400):
             tab.press("Preview")
-        tab.shows("Value: expected a time")
+        tab.shows("Value: expected a timestamp")
         expect(tab.page.get_by_label("Value", exact=True)).to_have_value(MARKUP)
         tab.fill({"Value": "2026-01-01T00:00:06Z"})
         tab.press("Preview")
@@ -79,7 +79,7 @@ def groups_reset(_work: Path, _report: Report) -> None:
         assert committed(nodes, group, "reset-orders") == [5, 8]
         append(nodes, "reset-orders")
         tab.press("Reset 1 partition")
-        tab.shows("The offsets of 1 partition were reset")
+        tab.shows("Reset offsets for 1 partition")
         assert committed(nodes, group, "reset-orders") == [10, 8]
 
 
@@ -91,21 +91,21 @@ def groups_deleted(_work: Path, _report: Report) -> None:
         commit(nodes, group, topic, [4])
     with Tab("reader") as tab:
         tab.go(group_page(group, "delete"))
-        tab.shows("you need Delete on the group")
+        tab.shows("requires Delete permission on the group")
         expect(tab.page.get_by_role("main").get_by_role("button", name="Delete")).to_have_count(0)
     with Tab() as tab:
         tab.go(group_page(group))
         tab.press("Delete")
-        tab.shows("The group will be deleted, with its offsets in 2 partitions")
+        tab.shows("This deletes the group and its committed offsets for 2 partitions")
         tab.audit("group-delete")
         tab.press("Delete only these offsets")
-        tab.shows("The group will lose its offsets in 1 partition of deleted-a")
+        tab.shows("This deletes the group's committed offsets for 1 partition of deleted-a")
         tab.press("Delete offsets")
-        tab.shows("The group's offsets in deleted-a were deleted")
+        tab.shows("Deleted offsets for topic deleted-a")
         assert [committed(nodes, group, topic, 1) for topic in ("deleted-a", "deleted-b")] == [[None], [4]]
         tab.press("Delete")
         tab.press("Delete group")
-        tab.shows(f"The group {group} was deleted")
+        tab.shows(f"Deleted group {group}")
         expect(tab.page.get_by_role("link", name=group)).to_have_count(0)
         assert committed(nodes, group, "deleted-b", 1) == [None]
 
@@ -123,7 +123,7 @@ def groups_shared(_work: Path, _report: Report) -> None:
         tab.fill({"Reset to": "offset", "Value": "3"})
         tab.press("Preview")
         tab.press("Reset 1 partition")
-        tab.shows("were reset", "share group")
+        tab.shows("Reset offsets for 1 partition", "share group")
         expect(tab.row("shared-jobs")).to_contain_text("shared-jobs 0 – 3 ", use_inner_text=True)
 
 

@@ -84,10 +84,10 @@ def single_sign_on(work: Path, _report: Report) -> None:
             tab.press("Continue with single sign-on")
             with tab.refused(401):
                 tab.press("Approve")
-            tab.shows("does not accept the token")
+            tab.shows("rejected the identity provider's token")
             with tab.refused(400):
                 tab.go("oidc?code=planted&state=planted")
-            tab.shows("not begun in this browser")
+            tab.shows("started in another browser")
 
             provider.claims, provider.life_s = {"sub": "alice"}, 25
             tab.go("topics?q=x")

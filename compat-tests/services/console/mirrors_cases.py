@@ -39,7 +39,7 @@ def _begin(source: Site, site: Site, tab: Tab) -> None:
     create(1, "taken", on=site)
     _write(source, "orders", 5)
     tab.go("mirrors")
-    tab.shows("There is no mirror")
+    tab.shows("No mirrors")
     for _ in range(2):
         _mirrors(site, "--create", "--mirror-config", str(source.client_properties()))
     assert "1 of 3 topics did not appear.\n  taken: it is not copied" in _mirrors(site, "--start", code=1)
@@ -70,7 +70,7 @@ def _fail_and_recover(source: Site, site: Site, tab: Tab) -> None:
     waited = _mirrors(site, "--stop", "--topics", "payments", "--timeout", "3s", code=1)
     assert "it has failed" in waited and "The stop goes on" in waited, waited
     tab.go("mirrors")
-    tab.shows("the copy has failed, in 1 partition", "the stop waits")
+    tab.shows("mirroring failed (1 partition)", "cutover is waiting")
     tab.audit("mirrors-failed")
     _mirrors(site, "--resume")
     assert _mirrors(site, "--recover").startswith("payments-0: ")

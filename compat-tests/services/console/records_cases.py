@@ -50,7 +50,7 @@ def _walk(tab: Tab, link: str) -> list[list[int]]:
 
 def _show(tab: Tab, fields: dict[str, str]) -> None:
     tab.fill(fields)
-    leave(tab, "Show")
+    leave(tab, "Apply")
 
 
 def _download(tab: Tab, name: str) -> bytes:
@@ -92,7 +92,7 @@ def record_pages(_work: Path, _report: Report) -> None:
         tab.shows("From: expected start, end, an offset")
         with tab.refused(404):
             tab.go("topics/shop.orders/records/2/15")
-        tab.shows("it is a marker, was aborted, or was compacted")
+        tab.shows("it is a transaction marker, was aborted, or was compacted")
 
 
 def record_contents(_work: Path, _report: Report) -> None:
@@ -153,21 +153,22 @@ def records_with_schemas(_work: Path, _report: Report) -> None:
                        {"value": framed[0][:-2]}, {"value": b"\0\0\x10\0\0unknown"}])
     with Tab() as tab:
         tab.go("topics/refunds/records")
-        tab.shows("Not decoded: Schema 1048576 not found", "Not decoded: it does not fit schema", '"note":"header"')
-        _show(tab, {"Search": str(LONG_MAX), "Look in": "json", "Name": "/id", "Test": "equals"})
+        tab.shows("Not decoded: Schema 1048576 not found", "Not decoded: the data does not match schema",
+                  '"note":"header"')
+        _show(tab, {"Search": str(LONG_MAX), "Search in": "json", "Name": "/id", "Operator": "equals"})
         assert [json.loads(text)["note"] for text in values(tab)] == ["json", "protobuf", "avro"]
-        tab.shows("3 matches in all 6 offsets", "were searched as bytes")
+        tab.shows("3 matches in all 6 offsets", "were searched as raw bytes")
         tab.press("0")
         tab.shows("Avro", "refunds-value, version 1", f'"id": {LONG_MAX}')
         leave(tab, "Produce a copy")
         tab.fill({"Key": MARKUP, "Value": '{"id": "seven"}', "Headers": f"a: {MARKUP}"})
         with tab.refused(400):
             tab.press("Produce")
-        tab.shows("Value: for the schema refunds-value")
+        tab.shows("Value: cannot serialize with schema refunds-value")
         tab.audit("produce")
         tab.fill({"Value": f'{{"id": {LONG_MAX},\n"note": "typed"}}'})
         tab.press("Produce")
-        tab.shows("The record is stored at offset 6 of partition 0")
+        tab.shows("Record produced to partition 0 at offset 6")
     typed = read("refunds")[6]
     assert AvroDeserializer(registry)(typed.value(), None) == {"id": LONG_MAX, "note": "typed"}
     assert (typed.key(), typed.headers()) == (MARKUP.encode(), [("a", MARKUP.encode())])
@@ -179,13 +180,13 @@ def producing_and_following(_work: Path, _report: Report) -> None:
     with Tab() as live, Tab(java_script_enabled=False) as tab:
         live.go("topics/visits/records")
         live.shows("No records yet")
-        leave(live, "Follow live")
+        leave(live, "Live tail")
         for fields, is_tombstone in (({"Value": "\nfirst\nsecond\n", "Headers": "a: 1\n\nb: x:y"}, False), ({}, True)):
             tab.go("topics/visits/records/new")
             tab.fill({"Key": "k", "Partition": "1", **fields})
             tab.page.get_by_label("Tombstone").set_checked(is_tombstone)
             tab.press("Produce")
-            tab.shows("The record is stored")
+            tab.shows("Record produced")
         assert [(it.key(), it.value(), it.headers()) for it in read("visits", 1)] == [
             (b"k", b"\nfirst\nsecond\n", [("a", b"1"), ("b", b"x:y")]), (b"k", None, None)]
         live.shows("2 new records", r"\nfirst\nsecond\n", "tombstone")
@@ -195,7 +196,7 @@ def producing_and_following(_work: Path, _report: Report) -> None:
         live.audit("records-live")
         live.press("Stop")
         expect(live.page.get_by_text("Stopped")).to_be_visible()
-        live.press("Show them")
+        live.press("Show skipped")
         expect(live.page.locator("#rows tr").first).to_contain_text("click 274")
 
 
@@ -211,23 +212,23 @@ def record_search(_work: Path, _report: Report) -> None:
         plain.go("topics/logs/records?q=needle&partition=0")
         plain.shows("0 matches in", "left to search")
         write("logs", [{"value": "a late needle", "partition": 0}], sender)
-        while plain.page.get_by_role("link", name="Go on").count():
-            leave(plain, "Go on")
+        while plain.page.get_by_role("link", name="Continue").count():
+            leave(plain, "Continue")
         plain.shows("1 match in all 161 offsets", "the oldest Needle")
         tab.go("topics/logs/records")
         _show(tab, {"Search": "needle"})
         tab.shows("100 matches in", "left to search")
         first = values(tab)
-        leave(tab, "Go on")
+        leave(tab, "Continue")
         tab.shows("122 matches in all 282 offsets")
         assert len(set(first + values(tab))) == 122
         expect(tab.page.locator("mark").last).to_have_text("Needle")
         tab.audit("records-search")
-        _show(tab, {"Search": r"^k1\d$", "Look in": "key", "Test": "regex", "Partition": "1"})
+        _show(tab, {"Search": r"^k1\d$", "Search in": "key", "Operator": "regex", "Partition": "1"})
         tab.shows("10 matches in all 120 offsets")
         with tab.refused(400):
             _show(tab, {"Search": "(" + MARKUP})
-        tab.shows("this is no regular expression")
+        tab.shows("invalid regular expression")
 
 
 def compacted_pages(work: Path, _report: Report) -> None:

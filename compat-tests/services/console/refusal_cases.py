@@ -36,11 +36,11 @@ def incident_missing_acl(_work: Path, _report: Report) -> None:
         paste(site(), mend)
         until("the record", lambda: not produce(checkout, "payments"))
         tab.go("refusals?q=payments+metadata")
-        expect(row).to_contain_text("Allowed by now")
+        expect(row).to_contain_text("Now allowed")
         expect(row.locator("code")).to_have_count(0)
     with Tab("nobody") as tab:
         tab.go("refusals")
-        tab.shows("These are only your own refusals")
+        tab.shows("Showing only your own rejected requests")
         expect(tab.page.get_by_role("main")).not_to_contain_text("checkout")
         tab.audit("refusals-own")
 
@@ -101,11 +101,12 @@ def clients(_work: Path, _report: Report) -> None:
         tab.shows("confluent-kafka-python", "CLIENTS, without TLS, SASL PLAIN", "Produce", "3.1 KiB", "to node 3")
         tab.go("clients?q=injected+shipments")
         tab.press(MARKUP)
-        tab.shows(f"clients{MARKUP}", "SASL OAUTHBEARER", "reads")
+        tab.shows(f"clients{MARKUP}", "SASL OAUTHBEARER")
+        expect(tab.page.get_by_role("region", name="Topics")).to_contain_text("consumer")
         tab.audit("client")
         address = tab.page.url
         tab.go("topics/shipments/activity")
-        expect(tab.row("warehouse")).to_contain_text("writes")
+        expect(tab.row("warehouse")).to_contain_text("producer")
         reader.close()
         tab.page.goto(address)
         tab.shows("This client is not connected")

@@ -34,7 +34,7 @@ def schema_versions(_work: Path, _report: Report) -> None:
         tab.shows("3 versions", "compatibility BACKWARD", '"default": 9223372036854775807')
         tab.audit("schema")
         tab.press("Changes")
-        tab.shows("From version 2 to 3", "5 lines added, 0 removed")
+        tab.shows("Changes from version 2 to 3", "5 lines added, 0 removed")
         tab.fill({"From": "1"})
         tab.press("Compare")
         tab.shows("10 lines added, 0 removed")

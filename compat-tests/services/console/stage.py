@@ -83,7 +83,7 @@ class Tab:
 
     def log_in(self, user: str, secret: str) -> None:
         """Fills in the login page."""
-        self.fill({"User name": user, "Password": secret})
+        self.fill({"Username": user, "Password": secret})
         self.press("Log in")
 
     def fill(self, fields: dict[str, str]) -> None:

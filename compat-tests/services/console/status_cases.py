@@ -37,7 +37,7 @@ def hot_key_and_open_transaction(_work: Path, _report: Report) -> None:
         held = f'holds back the group "billing{MARKUP}" in transfers-0'
         opens_with(tab, "transactions", held)
         tab.shows(f'The transaction "pay{MARKUP}" has been open for', "its coordinator aborts it in about 9 min")
-        tab.shows("Its client is checkout (User:admin at 127.0.0.1)")
+        tab.shows("Client: checkout (User:admin at 127.0.0.1)")
         expect(tab.row("transfers-0")).to_contain_text("Ongoing")
         expect(tab.page.get_by_role("link", name="Abort…")).to_have_count(0)
         tab.audit("transactions")
@@ -48,7 +48,8 @@ def hot_key_and_open_transaction(_work: Path, _report: Report) -> None:
         page = site().web("console", 1, "reader").get("/transactions").body.decode()
         assert "The transaction of producer" in page and "Ongoing" in page and "pay&lt;" not in page, page
         page = site().web("console", 1, "nobody").get("/").body.decode()
-        assert "need Describe on the cluster" in page and "transfers" not in page and "Disks" not in page, page
+        assert "require Describe permission on the cluster" in page, page
+        assert "transfers" not in page and "Disks" not in page, page
 
 
 def hanging_transaction(work: Path, _report: Report) -> None:
@@ -62,10 +63,10 @@ def hanging_transaction(work: Path, _report: Report) -> None:
         producer = data_incidents.hanging_transaction(own, "orders", "shipping")
         opens_with(tab, "transactions", f'producer {producer} hangs, and holds back the group "shipping" in orders-0')
         tab.press("Abort…")
-        tab.shows("An abort marker is written to 1 partition")
+        tab.shows("An abort marker will be written to 1 partition")
         tab.audit("transaction-abort")
-        tab.press("Abort the transaction")
-        tab.shows(f"The transaction of producer {producer} is aborted in 1 partition", "No transaction is open")
+        tab.press("Abort transaction")
+        tab.shows(f"Aborted the transaction of producer {producer} in 1 partition", "No transaction is open")
         assert data_incidents.read_committed(own, "orders", "shipping", 1) == [b"held"]
 
 
@@ -91,7 +92,7 @@ def overview_in_trouble(work: Path, _report: Report) -> None:
 
         own.node(3).signal(signal.SIGSTOP)
         opens_with(tab, "", "are under-replicated, because node 3 is down")
-        expect(tab.page.get_by_role("region", name="Quorum")).to_contain_text("silent")
+        expect(tab.page.get_by_role("region", name="Quorum")).to_contain_text("no response")
         tab.audit("overview-degraded")
         own.node(2).kill()
         opens_with(tab, "", "The quorum is lost")

@@ -17,7 +17,7 @@ def tiered_topic(work: Path, _report: Report) -> None:
         load.create_topic(own.bootstrap, "plain", 1)
         tiered.uploaded_topic(own.bootstrap, "orders", {"ottla.encrypt": "true"})
         opens_with(tab, "", " old")
-        tab.shows("In the tier", "nothing is due", "Restore point")
+        tab.shows("Tiered storage", "up to date", "Restore point")
         tab.audit("overview-tier")
         tab.go("topics")
         expect(tab.row("orders")).to_contain_text("Tiered Encrypted")
@@ -25,14 +25,14 @@ def tiered_topic(work: Path, _report: Report) -> None:
         expect(tab.row("plain")).not_to_contain_text("Encrypted")
         tab.audit("topics-tier")
         tab.go("topics/orders")
-        tab.shows("Tiered Encrypted", "stored once", "Local from")
+        tab.shows("Tiered Encrypted", "single copy", "Local start offset")
         cells = tab.page.get_by_role("row").last.get_by_role("cell").all_inner_texts()
         assert cells[-8:-4] == ["0", str(tiered.RECORDS), "0 B", str(tiered.RECORDS)], cells
         tab.audit("topic-tier")
         tab.press("Delete topic")
-        tab.shows("cannot be undone", "In the tier")
+        tab.shows("cannot be undone", "Tiered storage")
         tab.go("topics/plain")
-        expect(tab.page.get_by_role("main")).not_to_contain_text("tier")
+        expect(tab.page.get_by_role("main")).not_to_contain_text("tier", ignore_case=True)
 
 
 CASES = [tiered_topic]

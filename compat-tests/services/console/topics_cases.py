@@ -39,27 +39,27 @@ def topic_creation(_work: Path, _report: Report) -> None:
     """A topic is created, also one called "new", gets partitions, and has a setting changed and reset."""
     with Tab() as tab:
         tab.go("topics")
-        tab.press("Create a topic")
-        tab.fill({"Name": MARKUP, "Partitions": "2", "Replicas": "3", "Keep records for": "86400000",
-                  "More settings": "\nmax.message.bytes = 2000000\n"})
+        tab.press("Create topic")
+        tab.fill({"Name": MARKUP, "Partitions": "2", "Replication factor": "3", "Retention time": "86400000",
+                  "Additional settings": "\nmax.message.bytes = 2000000\n"})
         with tab.refused(400):
             tab.press("Create topic")
         tab.shows(MARKUP, "Topic name is invalid")
         tab.audit("new-topic")
         tab.fill({"Name": "new"})
         tab.press("Create topic")
-        tab.shows("Created topic new", "2 partitions of 3 replicas, all in sync")
+        tab.shows("Created topic new", "2 partitions, 3 replicas per partition, all in sync")
         tab.press("Add partitions")
-        tab.shows("cannot be removed again")
+        tab.shows("cannot be reduced later")
         tab.audit("add-partitions")
-        tab.fill({"Partitions afterwards": "4"})
+        tab.fill({"Total partitions": "4"})
         tab.press("Add partitions")
-        tab.shows("4 partitions of 3 replicas")
+        tab.shows("4 partitions, 3 replicas per partition")
         tab.press("Settings")
-        tab.shows("2 settings of its own")
+        tab.shows("overrides 2 settings")
         expect(_cells(tab, "max.message.bytes").nth(1)).to_have_text("20000001.9 MiB")
         tab.audit("topic-settings")
-        tab.press("Change retention.ms")
+        tab.press("Edit retention.ms")
         tab.fill({"Value": MARKUP})
         with tab.refused(400):
             tab.press("Save")
@@ -67,10 +67,10 @@ def topic_creation(_work: Path, _report: Report) -> None:
         tab.audit("topic-setting")
         tab.fill({"Value": "9007199254740993"})
         tab.press("Save")
-        tab.shows("Changed retention.ms", "9007199254740993")
-        tab.press("Change retention.ms")
-        tab.press("Reset to the next source")
-        tab.shows("Reset retention.ms", "1 setting of its own", "604800000")
+        tab.shows("Updated retention.ms", "9007199254740993")
+        tab.press("Edit retention.ms")
+        tab.press("Remove override")
+        tab.shows("Reset retention.ms", "overrides 1 setting.", "604800000")
 
 
 def topic_deletion(_work: Path, _report: Report) -> None:
@@ -107,7 +107,7 @@ def topic_deletion(_work: Path, _report: Report) -> None:
         tab.fill({"Partition": "0", "Before offset": "4"})
         tab.press("Preview")
         tab.press("Delete 4 offsets")
-        tab.shows("Deleted the records from 1 partition")
+        tab.shows("Deleted records from 1 partition")
         assert _offsets("receipts") == [(4, 10), (0, 5), (0, 0)]
         tab.press("Delete records")
         tab.press("Preview")
@@ -115,16 +115,16 @@ def topic_deletion(_work: Path, _report: Report) -> None:
         tab.audit("delete-records")
         _fill("receipts", 2)
         tab.press("Delete 11 offsets")
-        tab.shows("Deleted the records from 2 partitions")
+        tab.shows("Deleted records from 2 partitions")
         assert _offsets("receipts") == [(10, 12), (5, 5), (0, 0)]
         tab.press("Delete topic")
         tab.shows(group)
-        tab.fill({"Name of the topic": "invoice"})
+        tab.fill({"Topic name": "invoice"})
         with tab.refused(400):
             tab.press("Delete topic")
         tab.shows("nothing was deleted")
         tab.audit("delete-topic")
-        tab.fill({"Name of the topic": "receipts"})
+        tab.fill({"Topic name": "receipts"})
         tab.press("Delete topic")
         tab.shows("Deleted topic receipts")
         with tab.refused(404):
@@ -142,7 +142,7 @@ def broker_settings(_work: Path, _report: Report) -> None:
         assert not any(password(user) in tab.page.content() for user in USERS)
     with Tab("nobody") as tab:
         tab.go("topics")
-        tab.shows("No topics that you may see")
+        tab.shows("No topics to show")
         for path in ("brokers/3", "quotas"):
             with tab.refused(403):
                 tab.go(path)
@@ -152,25 +152,25 @@ def quota_changes(_work: Path, _report: Report) -> None:
     """A quota is set, changed and removed."""
     with Tab() as tab:
         tab.go("quotas")
-        tab.press("Set a quota")
-        tab.fill({"User": MARKUP, "Produce": "fast"})
-        tab.page.get_by_label("Default for all client ids").check()
+        tab.press("Add quota")
+        tab.fill({"User": MARKUP, "Produce rate": "fast"})
+        tab.page.get_by_label("Default for all client IDs").check()
         with tab.refused(400):
             tab.press("Set quota")
-        tab.shows("Produce: 'fast' is no number")
+        tab.shows("Produce rate: 'fast' is not a valid number")
         tab.audit("new-quota")
-        tab.fill({"Produce": "1048576", "Request time": "12.5"})
+        tab.fill({"Produce rate": "1048576", "Request time": "12.5"})
         tab.press("Set quota")
         tab.shows("1.0 MiB/s", "12.5 %")
         tab.audit("quotas")
         tab.press(f"User {MARKUP} with the default client id")
-        tab.fill({"Produce": "", "Fetch": "2048"})
+        tab.fill({"Produce rate": "", "Fetch rate": "2048"})
         tab.audit("quota")
         tab.press("Save")
         expect(tab.row(MARKUP)).to_have_text(f"User {MARKUP} with the default client id2.0 KiB/s12.5 %")
         tab.press(f"User {MARKUP} with the default client id")
         tab.press("Remove quota")
-        tab.shows("Removed the quota")
+        tab.shows("Removed quota")
         expect(tab.row(MARKUP)).to_have_count(0)
 
 
@@ -186,10 +186,10 @@ def topic_without_a_node(work: Path, _report: Report) -> None:
         tab.shows("2 topics with 4 partitions: 1 offline, 1 under-replicated")
         tab.audit("topics-troubled")
         tab.press("lonely")
-        tab.shows("3 with a replica that is not in sync", "adding 3; removing 2")
+        tab.shows("3 under-replicated", "adding 3; removing 2")
         tab.audit("topic-under-replicated")
         tab.go("topics/lost")
-        tab.shows("1 without a leader")
+        tab.shows("1 offline (no leader")
 
 
 CASES = [topic_creation, topic_deletion, quota_changes]

@@ -57,7 +57,7 @@ function keepFresh(button) {
     say("live", "Pause updates");
   };
   const tick = async () => {
-    if (!isPaused && !document.hidden) await refresh().catch(() => say("stale", "Not updated: no answer"));
+    if (!isPaused && !document.hidden) await refresh().catch(() => say("stale", "Update failed"));
     setTimeout(tick, REFRESH_MS);
   };
   button.hidden = false;
@@ -113,7 +113,7 @@ document.addEventListener("click", async ({ target }) => {
   if (target.closest("[data-theme-switch]")) switchTheme();
   if (target.matches("[data-copy]")) {
     const copied = navigator.clipboard.writeText(target.previousElementSibling.textContent);
-    target.textContent = await copied.then(() => "Copied", () => "Not copied");
+    target.textContent = await copied.then(() => "Copied", () => "Copy failed");
     setTimeout(() => (target.textContent = "Copy"), 1500);
   }
 });

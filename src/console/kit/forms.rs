@@ -35,7 +35,7 @@ pub(crate) fn hidden(name: &str, value: &str) -> Markup {
 /// The fields of a POST.
 pub(crate) async fn read_form(request: &mut SiteRequest, bytes_max: usize) -> Result<WebQuery, WebError> {
     if request.content_type().is_some_and(|given| given != "application/x-www-form-urlencoded") {
-        return Err(WebError::new(415, "The console takes forms as application/x-www-form-urlencoded"));
+        return Err(WebError::new(415, "Forms must be submitted as application/x-www-form-urlencoded"));
     }
     request.body.limit(bytes_max);
     let body = request.body.whole(|_| 0).await?;

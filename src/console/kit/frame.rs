@@ -29,7 +29,7 @@ impl PageFrame<'_> {
         let notice = self.request.cookie(&visitor.cookie_name("notice"));
         let is_live = page.is_live && self.request.method == Method::GET;
         let body = html! {
-            a.skip href="#content" { "Skip to the content" }
+            a.skip href="#content" { "Skip to content" }
             header.side { (self.menu(page.entry)) (self.account()) }
             main #content tabindex="-1" {
                 (self.heading(&page, is_live))
@@ -83,7 +83,7 @@ impl PageFrame<'_> {
                         "node " (self.state.node) " · " (ottla_base::version::with_commit())
                     }
                 }
-                button.quiet type="button" data-theme-switch aria-label="Switch between light and dark" hidden {
+                button.quiet type="button" data-theme-switch aria-label="Toggle dark mode" hidden {
                     (icon(THEME_ICON))
                 }
                 @if self.request.caller.has_session() {

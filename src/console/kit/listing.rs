@@ -146,8 +146,8 @@ impl<'a, T> Listing<'a, T> {
                 @if !had_rows {
                     (self.empty)
                 } @else if self.rows.is_empty() {
-                    (empty("Nothing matches the filter", html! {
-                        a href=(first_page.clone().with(&self.parameter("q"), "")) { "Show all" }
+                    (empty("No results match the filter", html! {
+                        a href=(first_page.clone().with(&self.parameter("q"), "")) { "Clear filter" }
                     }))
                 } @else {
                     (self.table(&first_page, sort))

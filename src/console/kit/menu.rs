@@ -19,18 +19,19 @@ impl MenuEntry {
         entry("Balancing", "balancing", "M10 3v14m-3 0h6M5 5.5h10M5 5.5 2.5 12h5zm10 0L12.5 12h5z");
     pub(crate) const TOPICS: MenuEntry = entry("Topics", "topics", "M3 5h9m3 0h2M3 10h4m3 0h7M3 15h7m3 0h4");
     pub(crate) const GROUPS: MenuEntry = entry(
-        "Groups",
+        "Consumer groups",
         "groups",
         "M2.5 10h5m0 0c3 0 2-5.5 6-5.5M7.5 10c3 0 2 5.5 6 5.5M7.5 10h6m3.5-5.5h.1M17 10h.1M17 15.5h.1",
     );
     pub(crate) const SCHEMAS: MenuEntry =
-        entry("Schemas", "schemas", "M7.5 3C4 3 7 9 3 10c4 1 1 7 4.5 7m5-14c3.5 0 .5 6 4.5 7-4 1-1 7-4.5 7");
-    pub(crate) const DEAD_LETTERS: MenuEntry = entry("Dead letters", "dead-letters", "M3 5h14v10H3zm0 .5 7 5.5 7-5.5");
+        entry("Schema registry", "schemas", "M7.5 3C4 3 7 9 3 10c4 1 1 7 4.5 7m5-14c3.5 0 .5 6 4.5 7-4 1-1 7-4.5 7");
+    pub(crate) const DEAD_LETTERS: MenuEntry =
+        entry("Dead-letter topics", "dead-letters", "M3 5h14v10H3zm0 .5 7 5.5 7-5.5");
     pub(crate) const MIRRORS: MenuEntry = entry("Mirrors", "mirrors", "M7 7h10v10H7zm-1.5 6H3V3h10v2.5");
     pub(crate) const CLIENTS: MenuEntry =
         entry("Clients", "clients", "M7.5 2.5v4m5-4v4M5 6.5h10V9a5 5 0 0 1-10 0zm5 7.5v3.5");
     pub(crate) const REFUSALS: MenuEntry =
-        entry("Refusals", "refusals", "M10 3a7 7 0 1 0 0 14 7 7 0 0 0 0-14zM5 5l10 10");
+        entry("Rejected requests", "refusals", "M10 3a7 7 0 1 0 0 14 7 7 0 0 0 0-14zM5 5l10 10");
     pub(crate) const TRANSACTIONS: MenuEntry = entry("Transactions", "transactions", "M3 7h13l-3-3m4 9H4l3 3");
     pub(crate) const USERS: MenuEntry =
         entry("Users", "users", "M10 3a3.2 3.2 0 1 0 0 6.4A3.2 3.2 0 0 0 10 3zM4 17c.5-6 11.5-6 12 0");
@@ -43,7 +44,7 @@ impl MenuEntry {
         ("", &[Self::OVERVIEW, Self::BALANCING]),
         ("Data", &[Self::TOPICS, Self::GROUPS, Self::SCHEMAS, Self::DEAD_LETTERS, Self::MIRRORS]),
         ("Activity", &[Self::CLIENTS, Self::REFUSALS, Self::TRANSACTIONS]),
-        ("Access", &[Self::USERS, Self::ROLES, Self::ACLS, Self::QUOTAS]),
+        ("Security", &[Self::USERS, Self::ROLES, Self::ACLS, Self::QUOTAS]),
     ];
 
     /// The entry of a first segment; the overview for one that is unknown.

@@ -72,7 +72,7 @@ pub(crate) fn banner(tone: Tone, sentence: &str, details: Markup) -> Markup {
 pub(crate) fn silent_nodes(silent: &[SilentNode]) -> Markup {
     html! {
         @for SilentNode { node, why } in silent {
-            @let sentence = format!("Node {node} has not answered, so its part is missing");
+            @let sentence = format!("Node {node} did not respond, so this page is incomplete");
             (banner(Tone::Warn, &sentence, html! { p { (name(why)) } }))
         }
     }

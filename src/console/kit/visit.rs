@@ -89,7 +89,7 @@ impl Visit {
 
     /// A client of its own for work that lasts, such as a search. The work keeps the permit until it ends.
     pub(crate) fn reader(&self) -> Result<(KafkaClient, FairPermit), PageFailure> {
-        let busy = "Too many searches, downloads and live views are running on this node. Try again soon";
+        let busy = "Too many searches, downloads and live tails are running on this node. Try again later";
         let permit = self.state.readers.try_take(self.caller.owner(), 1).ok_or_else(|| PageFailure::new(429, busy))?;
         let client = self.caller.own_client(self.caller.client_id());
         Ok((client.with_retries(RETRIES).with_request_timeout(REQUEST_TIMEOUT), permit))
@@ -149,7 +149,8 @@ impl Visit {
 
     /// `None` for an empty field. The error calls it by its `label`.
     pub(crate) fn number<T: FromStr>(&self, name: &str, label: &str) -> Result<Option<T>, PageFailure> {
-        let (text, wrong) = (self.text(name), |text| format!("{label}: '{text}' is no number that fits here"));
+        let (text, wrong) =
+            (self.text(name), |text| format!("{label}: '{text}' is not a valid number or is out of range"));
         (!text.is_empty()).then(|| text.parse().map_err(|_| PageFailure::invalid(wrong(text)))).transpose()
     }
 }

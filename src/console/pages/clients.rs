@@ -25,17 +25,17 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
     let found = match visit.client().connected_clients(Some(topic)).await {
         Ok(found) => found,
         Err(error) => {
-            return banner(Tone::Warn, "The clients are not known", html! { p { (name(&String::from(error))) } });
+            return banner(Tone::Warn, "Could not load clients", html! { p { (name(&String::from(error))) } });
         }
     };
     let (now_ms, used) = (visit.now_ms(), |client: &ConnectedClient| client.topics.get(topic).copied());
     let nobody =
-        if found.is_everybodys { "No connected client uses this topic" } else { "None of your clients uses it" };
+        if found.is_everybodys { "No connected clients use this topic" } else { "None of your clients use this topic" };
     let table = with_identity(Listing::titled("Clients", &found.clients), visit)
-        .column("Use", |client| uses(&used(client).unwrap_or_default()))
-        .number("Written", |client| used(client).map(|used| used.written_bytes).filter(|bytes| *bytes > 0), byte_size)
-        .number("Last write", |client| used(client)?.last_write_ms, |at_ms| moment(at_ms, now_ms))
-        .tools(html! { @if !found.is_everybodys { small { "Only your own: others need Describe on the cluster" } } })
+        .column("Activity", |client| uses(&used(client).unwrap_or_default()))
+        .number("Produced", |client| used(client).map(|used| used.written_bytes).filter(|bytes| *bytes > 0), byte_size)
+        .number("Last produced", |client| used(client)?.last_write_ms, |at_ms| moment(at_ms, now_ms))
+        .tools(html! { @if !found.is_everybodys { small { "To see all clients, you need Describe on the cluster" } } })
         .or_else(empty(nobody, html! { p { "Producers and consumers appear here while they are connected." } }))
         .render(visit);
     html! { (silent_nodes(&found.silent)) (untracked(&found)) (table) }
@@ -50,11 +50,11 @@ async fn list(visit: Visit) -> PageOutcome {
             let names = [client_id, principal, host].into_iter().chain(topics.keys()).chain(groups);
             names.chain(transactional_ids).fold(client.software_text(), |text, name| text + " " + name)
         })
-        .column("Writes", |client| some_topics(&visit, client.written_topics().collect(), client.has_more_topics))
-        .column("Reads", |client| some_topics(&visit, client.read_topics().collect(), client.has_more_topics))
+        .column("Produces to", |client| some_topics(&visit, client.written_topics().collect(), client.has_more_topics))
+        .column("Consumes from", |client| some_topics(&visit, client.read_topics().collect(), client.has_more_topics))
         .number("Bytes", |client| Some(client.written_bytes + client.read_bytes).filter(|bytes| *bytes > 0), byte_size)
-        .number("Connected", |client| Some(now_ms - client.since_ms), time_span)
-        .or_else(empty("No client is connected", html! { p { "Start one:" } (command("ottla consume orders")) }))
+        .number("Connected for", |client| Some(now_ms - client.since_ms), time_span)
+        .or_else(empty("No clients are connected", html! { p { "Start one:" } (command("ottla consume orders")) }))
         .render(&visit);
     let connections: u64 = found.clients.iter().flat_map(|client| client.connections.values()).sum();
     ConsolePage::new(MenuEntry::CLIENTS, "Clients")
@@ -66,7 +66,8 @@ async fn list(visit: Visit) -> PageOutcome {
 
 async fn show(visit: Visit) -> PageOutcome {
     let [principal, id, software] = ["principal", "id", "software"].map(|part| visit.exact(part).unwrap_or_default());
-    let host = visit.text("host").parse().map_err(|_| PageFailure::invalid("The link names no address of a client"))?;
+    let host =
+        visit.text("host").parse().map_err(|_| PageFailure::invalid("The URL has no valid client IP address"))?;
     let (principal, client_id) = (Some(principal.to_owned()), Some(id.to_owned()));
     let inquiry = ClientsInquiry { principal, client_id, host: Some(host), ..ClientsInquiry::default() };
     let kafka = visit.client();
@@ -77,12 +78,12 @@ async fn show(visit: Visit) -> PageOutcome {
             && row.client_id == id
             && row.hosts.contains(&host.to_string())
     });
-    let page = ConsolePage::new(MenuEntry::CLIENTS, if id.is_empty() { "Client without an id" } else { id }).live();
+    let page = ConsolePage::new(MenuEntry::CLIENTS, if id.is_empty() { "Client without an ID" } else { id }).live();
     let refusals = html! { @if !refused.is_empty() {
-        (refusals::with_columns(Listing::titled("Refusals", &refused), visit.now_ms(), |it| it).render(&visit))
+        (refusals::with_columns(Listing::titled("Rejected requests", &refused), visit.now_ms(), |it| it).render(&visit))
     } };
     let Some(client) = found.clients.iter().find(|client| client.software_text() == software) else {
-        let next = html! { p { "The brokers know a client only while it has a connection." } };
+        let next = html! { p { "Brokers track a client only while it is connected." } };
         let gone = html! { section.card { (empty("This client is not connected", next)) } };
         return page.body(html! { (gaps(&found)) (gone) (refusals) }).show();
     };
@@ -105,7 +106,7 @@ fn with_identity<'a>(listing: Listing<'a, ConnectedClient>, visit: &'a Visit) ->
             let link = link.with("principal", &client.principal).with("host", &client.host);
             html! {
                 a.brief href=(link.with("software", client.software_text())) {
-                    @if client.client_id.is_empty() { "without an id" } @else { (name(&client.client_id)) }
+                    @if client.client_id.is_empty() { "no client ID" } @else { (name(&client.client_id)) }
                 }
                 @if client.throttled_ms > 0 { " " (badge(Tone::Warn, "throttled")) }
                 small.brief { (name(&client.software_text())) }
@@ -121,8 +122,8 @@ fn gaps(found: &ConnectedClients) -> Markup {
     html! {
         (silent_nodes(&found.silent))
         @if !found.is_everybodys {
-            (banner(Tone::Plain, "These are only your own clients", html! {
-                p { "Those of other principals need Describe on the cluster." }
+            (banner(Tone::Plain, "Showing only your own clients", html! {
+                p { "To see other principals' clients, you need Describe permission on the cluster." }
             }))
         }
         (untracked(found))
@@ -130,7 +131,7 @@ fn gaps(found: &ConnectedClients) -> Markup {
 }
 
 fn untracked(found: &ConnectedClients) -> Markup {
-    let title = "A broker has had more connections or topics than it keeps track of";
+    let title = "This list is incomplete: a broker reached its limit of tracked connections or topics";
     html! { @if found.has_more { (banner(Tone::Warn, title, html! {})) } }
 }
 
@@ -148,8 +149,8 @@ fn some_topics(visit: &Visit, topics: Vec<&str>, has_more: bool) -> Markup {
 
 fn uses(used: &ClientTopicUse) -> Markup {
     html! {
-        @if used.last_write_ms.is_some() { (badge(Tone::Plain, "writes")) " " }
-        @if used.is_read { (badge(Tone::Plain, "reads")) }
+        @if used.last_write_ms.is_some() { (badge(Tone::Plain, "producer")) " " }
+        @if used.is_read { (badge(Tone::Plain, "consumer")) }
     }
 }
 
@@ -157,8 +158,8 @@ fn figures(client: &ConnectedClient, now_ms: i64) -> Markup {
     let throttled = i64::try_from(client.throttled_ms).unwrap_or(i64::MAX);
     html! { div.stats {
         (stat("Requests", grouped(client.requests), html! { "latest: " (moment(client.last_request_ms, now_ms)) }))
-        (stat("Written", byte_size(client.written_bytes), counted(client.written_topics().count(), "topic")))
-        (stat("Read", byte_size(client.read_bytes), counted(client.read_topics().count(), "topic")))
+        (stat("Produced", byte_size(client.written_bytes), counted(client.written_topics().count(), "topic")))
+        (stat("Consumed", byte_size(client.read_bytes), counted(client.read_topics().count(), "topic")))
         (stat("Throttled", time_span(throttled), "by quotas"))
     } }
 }
@@ -173,14 +174,14 @@ fn connection(visit: &Visit, client: &ConnectedClient) -> Markup {
         ("Connections", html! { (nodes.collect::<Vec<_>>().join(", ")) }),
         ("Connected", moment(client.since_ms, visit.now_ms())),
         ("Group", lines(client.groups.iter().map(group).collect())),
-        ("Transactional id", lines(client.transactional_ids.iter().map(|id| name(id)).collect())),
+        ("Transactional ID", lines(client.transactional_ids.iter().map(|id| name(id)).collect())),
     ];
     card("Connection", properties(rows))
 }
 
 fn channel(ClientChannel { listener, has_tls, sasl_mechanism }: &ClientChannel) -> Markup {
     html! {
-        @if listener.is_empty() { "an HTTP service of the broker" } @else {
+        @if listener.is_empty() { "built-in HTTP service" } @else {
             (name(listener)) ", " (if *has_tls { "with TLS" } else { "without TLS" })
             @if let Some(mechanism) = sasl_mechanism { ", SASL " (name(mechanism)) }
         }
@@ -191,17 +192,17 @@ fn versions(client: &ConnectedClient) -> Markup {
     let rows = client.api_versions.iter().map(|(api, versions)| {
         (api.as_str(), html! { (versions.iter().map(|version| format!("v{version}")).collect::<Vec<_>>().join(", ")) })
     });
-    card("Versions of APIs in use", properties(rows))
+    card("API versions in use", properties(rows))
 }
 
 fn topics(visit: &Visit, client: &ConnectedClient) -> Markup {
     let (rows, now_ms): (Vec<_>, _) = (client.topics.iter().collect(), visit.now_ms());
     Listing::titled("Topics", &rows)
         .column("Name", |(topic, _)| html! { a href=(visit.topic_link(topic)) { (name(topic)) } })
-        .column("Use", |(_, used)| uses(used))
-        .number("Written", |(_, used)| Some(used.written_bytes).filter(|bytes| *bytes > 0), byte_size)
-        .number("Last write", |(_, used)| used.last_write_ms, |at_ms| moment(at_ms, now_ms))
-        .tools(html! { @if client.has_more_topics { small { "It uses more topics than the brokers keep track of" } } })
-        .or_else(empty("It has written and read no topic that you may see", html! {}))
+        .column("Activity", |(_, used)| uses(used))
+        .number("Produced", |(_, used)| Some(used.written_bytes).filter(|bytes| *bytes > 0), byte_size)
+        .number("Last produced", |(_, used)| used.last_write_ms, |at_ms| moment(at_ms, now_ms))
+        .tools(html! { @if client.has_more_topics { small { "This client uses more topics than the brokers track" } } })
+        .or_else(empty("No activity on topics that you have permission to see", html! {}))
         .render(visit)
 }

@@ -31,25 +31,25 @@ pub(super) fn routes() -> PageRoutes {
 
 /// The groups that read a topic, with their lag in it.
 pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
-    let (found, counts) = match find(visit, Some("Groups"), Some(topic)).await {
+    let (found, counts) = match find(visit, Some("Consumer groups"), Some(topic)).await {
         Ok(found) => found,
         Err(error) => {
             let why = html! { p { (name(&error.message)) } };
-            return card("Groups", banner(Tone::Warn, "The groups of this topic are not known", why));
+            return card("Consumer groups", banner(Tone::Warn, "Could not load consumer groups", why));
         }
     };
-    let table = Listing::titled("Groups", &found.groups)
+    let table = Listing::titled("Consumer groups", &found.groups)
         .paged(counts.all, counts.matching)
         .column("Group", |group| html! { a href=(visit.group_link(&group.group)) { (name(&group.group)) } });
     let line = format!("ottla consume {} --group NAME", shell_word(topic));
-    let next = html! { p { "You see the groups that you may describe. A consumer starts one:" } (command(&line)) };
-    let table = with_columns(table).or_else(empty("No group reads this topic", next));
+    let next = html! { p { "Only groups you can describe are shown. To start a consumer:" } (command(&line)) };
+    let table = with_columns(table).or_else(empty("No groups consume this topic", next));
     html! { (silent_nodes(&found.silent)) (table.render(visit)) }
 }
 
 async fn list(visit: Visit) -> PageOutcome {
     let (found, counts) = find(&visit, None, None).await?;
-    let table = Listing::new("Groups", &found.groups).paged(counts.all, counts.matching);
+    let table = Listing::new("Consumer groups", &found.groups).paged(counts.all, counts.matching);
     let table = table.searched(|group| group.group.clone()).column("Group", |group| {
         html! {
             a href=(visit.group_link(&group.group)) { (name(&group.group)) }
@@ -57,11 +57,11 @@ async fn list(visit: Visit) -> PageOutcome {
         }
     });
     let next = html! {
-        p { "You see the groups that you may describe. A group appears when its first consumer joins:" }
+        p { "Only groups you can describe are shown. A group appears when its first consumer joins:" }
         (command("ottla consume orders --group billing"))
     };
-    let table = with_columns(table).or_else(empty("No groups", next)).render(&visit);
-    ConsolePage::new(MenuEntry::GROUPS, "Groups")
+    let table = with_columns(table).or_else(empty("No consumer groups", next)).render(&visit);
+    ConsolePage::new(MenuEntry::GROUPS, "Consumer groups")
         .summary(summary(&visit, &counts))
         .body(html! { (silent_nodes(&found.silent)) (table) })
         .live()
@@ -78,9 +78,13 @@ fn with_columns(table: Listing<'_, GroupOverview>) -> Listing<'_, GroupOverview>
         .sorted(|a, b| a.state.cmp(&b.state))
         .number("Members", |group| Some(group.members as u64), grouped)
         .number("Lag", |group| group.lag.offsets, grouped)
-        .number("Behind by", |group| group.lag.time_ms, time_span)
+        .number("Time lag", |group| group.lag.time_ms, time_span)
         .column("Trend", |group| trend_badge(&group.lag))
-        .number("Rebalances in 1 h", |group| Some(group.recent_rebalances as u64).filter(|count| *count > 0), grouped)
+        .number(
+            "Rebalances last hour",
+            |group| Some(group.recent_rebalances as u64).filter(|count| *count > 0),
+            grouped,
+        )
 }
 
 /// The page of groups that the parameters of a list ask for. The brokers filter, sort and count.
@@ -94,9 +98,9 @@ pub(super) async fn find(
         "type" => GroupSort::Type,
         "state" => GroupSort::State,
         "members" => GroupSort::Members,
-        "lag" | "unread-offsets" => GroupSort::Lag,
-        "behind-by" => GroupSort::LagTime,
-        "rebalances-in-1-h" => GroupSort::Rebalances,
+        "lag" => GroupSort::Lag,
+        "time-lag" => GroupSort::LagTime,
+        "rebalances-last-hour" => GroupSort::Rebalances,
         _ => GroupSort::Id,
     };
     let (topic, filter, is_descending) = (topic.map(str::to_owned), query.filter.into(), query.sort.starts_with('-'));
@@ -115,7 +119,7 @@ fn summary(visit: &Visit, counts: &GroupCounts) -> Markup {
     let troubles: Vec<_> = GROUP_TROUBLES.iter().zip(counts.troubled).filter(|(_, count)| *count > 0).collect();
     html! {
         (counted(counts.all, "group"))
-        @if troubles.is_empty() && counts.all > 0 && counts.without_trend == 0 { ", and none is falling behind" }
+        @if troubles.is_empty() && counts.all > 0 && counts.without_trend == 0 { ", none falling behind" }
         @for (place, (word, count)) in troubles.iter().enumerate() {
             (if place == 0 { ": " } else { ", " })
             a href=(visit.link(&["groups"]).with("q", word)) { (grouped(*count as u64)) " " (word) }

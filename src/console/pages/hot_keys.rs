@@ -9,14 +9,14 @@ use ottla_base::phrases::{counted, grouped};
 use ottla_client::facts::{HotKeys, percent};
 use ottla_security::acl::{Operation, ResourceType};
 
-const TITLE: &str = "Keys and skew";
+const TITLE: &str = "Hot keys and partition skew";
 /// Of keys, and of partitions.
 const ROWS_SHOWN: usize = 8;
 
 /// Takes a sample of the topic's records, with up to 64 fetches.
 pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
     if !visit.caller.may_see(Operation::Read, ResourceType::Topic, topic) {
-        return card(TITLE, html! { p.muted { "Keys are data: to see them you need Read on this topic." } });
+        return card(TITLE, html! { p.muted { "To see record keys, you need Read permission on this topic." } });
     }
     let sample = async {
         let (client, _permit) = visit.reader()?;
@@ -25,21 +25,21 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
     match sample.await {
         Ok(found) => card(TITLE, findings(&found)),
         Err(failure) => {
-            card(TITLE, banner(Tone::Warn, "No sample was taken", html! { p { (name(&failure.message)) } }))
+            card(TITLE, banner(Tone::Warn, "Could not sample records", html! { p { (name(&failure.message)) } }))
         }
     }
 }
 
 fn findings(found: &HotKeys) -> Markup {
     if found.offsets.values().all(|count| *count == 0) {
-        return html! { p.muted { (found) ". Its most frequent keys will be shown here." } };
+        return html! { p.muted { (found) ". The most frequent keys will appear here." } };
     }
     let skew = found.skew.filter(|skew| skew.is_skewed);
     html! {
         @if found.hottest().is_some() || skew.is_some() {
             (banner(Tone::Warn, &found.to_string(), html! {
                 @if let Some(skew) = skew.filter(|_| found.hottest().is_some()) {
-                    p { (skew) ". More partitions do not help: the records of one key stay together." }
+                    p { (skew) ". Adding partitions will not help: records with the same key go to one partition." }
                 }
             }))
         } @else {
@@ -50,8 +50,8 @@ fn findings(found: &HotKeys) -> Markup {
             @if found.offsets.len() > 1 { (partitions(found)) }
         }
         small {
-            (found.basis()) ". It has " (counted(found.distinct_keys, "different key"))
-            @if found.keyless_share > 0.0 { ", and " (percent(found.keyless_share)) " of the records have none" } "."
+            (found.basis()) ". The sample contains " (counted(found.distinct_keys, "distinct key"))
+            @if found.keyless_share > 0.0 { ", and " (percent(found.keyless_share)) " of records have no key" } "."
         }
     }
 }

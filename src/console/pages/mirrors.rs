@@ -30,7 +30,7 @@ pub(super) fn routes() -> PageRoutes {
 async fn list(visit: Visit) -> PageOutcome {
     let found = visit.client().mirrors().await?;
     let nothing = html! {
-        p { "A mirror copies topics from another Kafka cluster with their offsets, until it is stopped." }
+        p { "A mirror copies topics from another Kafka cluster, preserving offsets, until cutover." }
         (command("ottla cluster-mirrors --help"))
     };
     let mirrors = Listing::new("Mirrors", &found.mirrors)
@@ -42,21 +42,21 @@ async fn list(visit: Visit) -> PageOutcome {
             let (syncing, started) = (words::syncing(it), words::started(it));
             html! { span.prose { (words::states(it)) } small { (syncing) ". " (name(&started)) "." } }
         })
-        .or_else(empty("There is no mirror", nothing))
+        .or_else(empty("No mirrors", nothing))
         .render(&visit);
     let body = html! {
         div.stack { (silent_nodes(&found.silent)) @for mirror in &found.mirrors { (alarms(mirror)) } }
         (mirrors)
         @if !found.mirrors.is_empty() { (topics(&visit, &found.mirrors)) (notices(&visit, &found.mirrors)) }
     };
-    let summary = html! { "Copies of other clusters, with the topics that you may describe" };
+    let summary = html! { "Replication from other clusters. Only topics you can describe are shown." };
     ConsolePage::new(MenuEntry::MIRRORS, "Mirrors").summary(summary).body(body).live().show()
 }
 
 async fn partitions(visit: Visit) -> PageOutcome {
     let (found, wanted) = (visit.client().mirrors().await?, visit.text("name"));
     let mut topics = found.mirrors.iter().flat_map(|mirror| mirror.topics.iter().map(move |topic| (mirror, topic)));
-    let unknown = || PageFailure::not_found(format!("No mirror has the topic {wanted}"));
+    let unknown = || PageFailure::not_found(format!("Topic {wanted} is not mirrored"));
     let (mirror, topic) = topics.find(|(_, topic)| topic.name == wanted).ok_or_else(unknown)?;
     let figures = topic.partitions.iter().map(MirrorFigures::of_partition).enumerate();
     let rows =
@@ -69,8 +69,8 @@ async fn partitions(visit: Visit) -> PageOutcome {
             })
             .render(&visit);
     ConsolePage::new(MenuEntry::MIRRORS, wanted)
-        .summary(html! { "Copied by the mirror " (name(&mirror.name)) " from " (name(&mirror.bootstrap_servers)) })
-        .actions(html! { a.button href=(visit.topic_link(wanted)) { "See the topic" } })
+        .summary(html! { "Copied by mirror " (name(&mirror.name)) " from " (name(&mirror.bootstrap_servers)) })
+        .actions(html! { a.button href=(visit.topic_link(wanted)) { "View topic" } })
         .body(html! { div.stack { (silent_nodes(&found.silent)) } (table) })
         .live()
         .show()
@@ -78,24 +78,24 @@ async fn partitions(visit: Visit) -> PageOutcome {
 
 fn alarms(mirror: &MirrorFacts) -> Markup {
     let kinds = [
-        (MirrorTrouble::Late, Tone::Bad, "records have reached the source after the stop"),
-        (MirrorTrouble::Failed, Tone::Bad, "the copy has failed"),
-        (MirrorTrouble::Unfetched, Tone::Warn, "the source cannot be read"),
-        (MirrorTrouble::LeftBehind, Tone::Plain, "a forced stop has left records behind"),
+        (MirrorTrouble::Late, Tone::Bad, "records were written to the source after cutover"),
+        (MirrorTrouble::Failed, Tone::Bad, "mirroring failed"),
+        (MirrorTrouble::Unfetched, Tone::Warn, "cannot fetch from the source"),
+        (MirrorTrouble::LeftBehind, Tone::Plain, "a forced cutover left records behind"),
     ];
     let findings = mirror.findings();
     html! {
         @for (trouble, tone, what) in kinds {
             @let found = Vec::from_iter(findings.iter().filter(|finding| finding.trouble == trouble));
             @if !found.is_empty() {
-                @let sentence = format!("Mirror {}: {what}, in {}", mirror.name, counted(found.len(), "partition"));
+                @let sentence = format!("Mirror {}: {what} ({})", mirror.name, counted(found.len(), "partition"));
                 (banner(tone, &sentence, html! {
                     @for finding in found.iter().take(NAMED_MAX) { p { (name(&finding.to_string())) "." } }
                 }))
             }
         }
         @if let Some(notice) = mirror.sync.as_ref().and_then(|sync| sync.stop_waits_for.as_ref()) {
-            @let sentence = format!("Mirror {}: the stop waits", mirror.name);
+            @let sentence = format!("Mirror {}: cutover is waiting", mirror.name);
             (banner(Tone::Warn, &sentence, html! { p { (name(&words::notice(notice))) "." } }))
         }
     }
@@ -114,7 +114,7 @@ fn topics(visit: &Visit, mirrors: &[MirrorFacts]) -> Markup {
         .column("Topic", |row| html! { a href=(link(&row.topic.name)) { (name(&row.topic.name)) } })
         .column("Mirror", |row| name(row.mirror))
         .number("Partitions", |row| Some(row.number as u64), grouped);
-    let nothing = empty("No topic is mirrored", html! { p { "A mirror begins to copy at its --start." } });
+    let nothing = empty("No mirrored topics", html! { p { "To start mirroring, run ottla cluster-mirrors --start." } });
     with_figures(listing).or_else(nothing).render(visit)
 }
 
@@ -128,9 +128,9 @@ fn with_figures<'a, 'b: 'a>(listing: Listing<'a, MirrorRow<'b>>) -> Listing<'a, 
             MirrorState::Mirroring => Tone::Good,
             MirrorState::Stopped => Tone::Plain,
         };
-        html! { (badge(tone, row.figures.state.word())) @if row.topic.is_forced { small { "by force" } } }
+        html! { (badge(tone, row.figures.state.word())) @if row.topic.is_forced { small { "forced" } } }
     };
-    let headings = ["Source end", "End", "Lag", "Behind"].into_iter().enumerate();
+    let headings = ["Source end offset", "End offset", "Lag", "Time lag"].into_iter().enumerate();
     headings.fold(listing.column("State", state), |listing, (column, heading)| {
         let value = move |MirrorRow { figures, .. }: &MirrorRow<'b>| {
             let numbers = [figures.source_end, figures.end, figures.lag, figures.behind_ms.map(|ms| ms as i64)];
@@ -147,10 +147,10 @@ fn notices(visit: &Visit, mirrors: &[MirrorFacts]) -> Markup {
             .flat_map(|mirror| mirror.sync.iter().flat_map(|sync| &sync.notices).map(|notice| (&mirror.name, notice))),
     );
     rows.sort_by_key(|(_, notice)| !notice.is_error);
-    Listing::titled("Not copied", &rows)
+    Listing::titled("Not mirrored", &rows)
         .column("Mirror", |(mirror, _)| name(mirror))
-        .column("Kind", |(_, it)| if it.is_error { badge(Tone::Bad, "Error") } else { badge(Tone::Plain, "Notice") })
-        .column("What", |(_, notice)| html! { span.prose { (name(&words::notice(notice))) "." } })
-        .or_else(empty("No error and no notice", html! {}))
+        .column("Type", |(_, it)| if it.is_error { badge(Tone::Bad, "Error") } else { badge(Tone::Plain, "Notice") })
+        .column("Details", |(_, notice)| html! { span.prose { (name(&words::notice(notice))) "." } })
+        .or_else(empty("No errors or notices", html! {}))
         .render(visit)
 }

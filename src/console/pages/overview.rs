@@ -49,7 +49,7 @@ fn verdict(visit: &Visit, status: &ClusterStatus) -> Markup {
         @if let Some((first, further)) = status.problems.split_first() {
             @for detail in &first.details { p { (name(detail)) } }
             @if !first.partitions.is_empty() {
-                p { "Among them:" }
+                p { "Affected partitions include:" }
                 ul { @for named in &first.partitions {
                     li {
                         a href=(visit.topic_link(&named.topic)) { (name(&named.topic)) "-" (named.partition) }
@@ -59,7 +59,7 @@ fn verdict(visit: &Visit, status: &ClusterStatus) -> Markup {
             }
             p { (name(&first.advice)) ". " (where_to_look(first)) }
             @if !further.is_empty() {
-                ul.further aria-label="Further problems" {
+                ul.further aria-label="Other problems" {
                     @for problem in further.iter().take(FURTHER_PROBLEMS_MAX) {
                         li {
                             (name(&problem.sentence)) "."
@@ -79,8 +79,8 @@ fn verdict(visit: &Visit, status: &ClusterStatus) -> Markup {
 
 fn where_to_look(problem: &ClusterProblem) -> Markup {
     match problem.subject {
-        ProblemSubject::Disks => html! { a href="#disks" { "See the disks" } },
-        ProblemSubject::Nodes | ProblemSubject::Partitions => html! { a href="#nodes" { "See the nodes" } },
+        ProblemSubject::Disks => html! { a href="#disks" { "View disks" } },
+        ProblemSubject::Nodes | ProblemSubject::Partitions => html! { a href="#nodes" { "View nodes" } },
     }
 }
 
@@ -102,7 +102,7 @@ fn figures(visit: &Visit, status: &ClusterStatus) -> Markup {
             @if status.source == StatusSource::Facts {
                 (flow("Produced", |now| now.bytes_in, |now| now.records_in))
                 (flow("Consumed", |now| now.bytes_out, |now| now.records_out))
-                (stat("Stored", byte_size(disks().map(|disk| disk.log_bytes).sum()), "in all replicas"))
+                (stat("Total size", byte_size(disks().map(|disk| disk.log_bytes).sum()), "across all replicas"))
             }
         }
     }
@@ -110,15 +110,15 @@ fn figures(visit: &Visit, status: &ClusterStatus) -> Markup {
 
 fn without_facts(visit: &Visit) -> Markup {
     if visit.caller.may_see(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
-        return banner(Tone::Plain, "No node has told its state, so this is what the metadata says", html! {});
+        return banner(Tone::Plain, "No node reported its status. Showing cluster metadata only", html! {});
     }
     let line =
         format!("ottla acls add --principal {} --operation describe --cluster", shell_word(&visit.caller.name()));
     let details = html! {
-        p { "This page shows the nodes, and the topics that you may describe. An administrator can allow more:" }
+        p { "Only nodes and the topics you can describe are shown. An administrator can grant access with:" }
         (command(&line))
     };
-    banner(Tone::Plain, "Graphs, disks and the quorum need Describe on the cluster", details)
+    banner(Tone::Plain, "Graphs, disks and quorum status require Describe permission on the cluster", details)
 }
 
 fn first_steps(visit: &Visit, status: &ClusterStatus) -> Markup {
@@ -131,17 +131,17 @@ fn first_steps(visit: &Visit, status: &ClusterStatus) -> Markup {
             ol.steps {
                 li {
                     h3 { "Create a topic" }
-                    p { "Under " a href=(visit.link(&["topics"])) { "Topics" } ", or in a shell:" }
+                    p { "On the " a href=(visit.link(&["topics"])) { "Topics" } " page, or from the command line:" }
                     (command(&format!("ottla topics create orders{flag}")))
                 }
                 li {
-                    h3 { "Write a record" }
-                    p { "With any Kafka client, or a line at a time:" }
+                    h3 { "Produce a record" }
+                    p { "With any Kafka client, or from the command line:" }
                     (command(&format!("echo hello | ottla produce orders{flag}")))
                 }
                 li {
-                    h3 { "Read it" }
-                    p { "On the page of the topic, or in a shell:" }
+                    h3 { "Consume it" }
+                    p { "On the topic's Messages tab, or from the command line:" }
                     (command(&format!("ottla consume orders --from-beginning{flag}")))
                 }
             }

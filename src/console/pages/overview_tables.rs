@@ -104,7 +104,7 @@ fn disks(visit: &Visit, disks: &[(i32, &DiskFacts)]) -> Markup {
                 @if grade > ClusterGrade::Well { (badge(tone(grade), state)) }
             }
         })
-        .number("Stored", |(_, disk)| Some(disk.log_bytes), byte_size)
+        .number("Log size", |(_, disk)| Some(disk.log_bytes), byte_size)
         .column("File system", |(_, disk)| match (disk.free_bytes, disk.total_bytes) {
             (Some(free), Some(total @ 1..)) => {
                 let text = format!("{} of {} free", byte_size(free), byte_size(total));
@@ -117,7 +117,7 @@ fn disks(visit: &Visit, disks: &[(i32, &DiskFacts)]) -> Markup {
 
 fn quorum(visit: &Visit, quorum: &QuorumFacts) -> Markup {
     let role = |member: &QuorumMemberFacts| {
-        let heard = member.heard_ms.map_or("silent".into(), |ms| format!("silent for {}", time_span(ms)));
+        let heard = member.heard_ms.map_or("no response".into(), |ms| format!("no response for {}", time_span(ms)));
         html! {
             @if member.node == quorum.leader && member.is_voter { (badge(Tone::Good, "leader")) }
             @else if member.is_voter { "voter" } @else { "observer" }
@@ -128,6 +128,6 @@ fn quorum(visit: &Visit, quorum: &QuorumFacts) -> Markup {
         .tools(html! { small { "epoch " (quorum.epoch) } })
         .column("Node", |member| html! { strong { (member.node) } })
         .column("Role", role)
-        .number("Behind", |member| member.behind, grouped)
+        .number("Lag", |member| member.behind, grouped)
         .render(visit)
 }

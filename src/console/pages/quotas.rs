@@ -22,19 +22,24 @@ struct QuotaField {
 }
 
 const FIELDS: [QuotaField; 5] = [
-    QuotaField { key: "producer_byte_rate", label: "Produce", hint: "Bytes a second.", shown: byte_rate },
-    QuotaField { key: "consumer_byte_rate", label: "Fetch", hint: "Bytes a second.", shown: byte_rate },
-    QuotaField { key: "request_percentage", label: "Request time", hint: "Percent of one thread.", shown: percent },
+    QuotaField { key: "producer_byte_rate", label: "Produce rate", hint: "Bytes per second.", shown: byte_rate },
+    QuotaField { key: "consumer_byte_rate", label: "Fetch rate", hint: "Bytes per second.", shown: byte_rate },
+    QuotaField {
+        key: "request_percentage",
+        label: "Request time",
+        hint: "Percentage of one thread's time.",
+        shown: percent,
+    },
     QuotaField {
         key: "controller_mutation_rate",
-        label: "Partition changes",
-        hint: "Created or deleted, a second.",
+        label: "Controller mutation rate",
+        hint: "Partitions created or deleted per second.",
         shown: rate,
     },
     QuotaField {
         key: "connection_creation_rate",
-        label: "New connections",
-        hint: "A second. This is the only limit of an IP address.",
+        label: "Connection rate",
+        hint: "New connections per second. The only limit available for IP addresses.",
         shown: rate,
     },
 ];
@@ -42,11 +47,11 @@ const FIELDS: [QuotaField; 5] = [
 /// The fields of an owner: the kind, its label, and the label of its default.
 const OWNERS: [(QuotaKind, &str, &str); 3] = [
     (QuotaKind::User, "User", "Default for all users"),
-    (QuotaKind::ClientId, "Client id", "Default for all client ids"),
-    (QuotaKind::Ip, "IP address", "Default for all addresses"),
+    (QuotaKind::ClientId, "Client ID", "Default for all client IDs"),
+    (QuotaKind::Ip, "IP address", "Default for all IP addresses"),
 ];
 
-const SUMMARY: &str = "Each broker slows down the clients that exceed a limit on it.";
+const SUMMARY: &str = "Limits apply per broker. Clients that exceed them are throttled.";
 
 pub(super) fn routes() -> PageRoutes {
     routes![
@@ -71,10 +76,10 @@ async fn list(visit: Visit) -> PageOutcome {
     for limit in FIELDS.iter().filter(|limit| quotas.iter().any(|(_, limits)| limits.contains_key(limit.key))) {
         table = table.number(limit.label, move |(_, limits)| limits.get(limit.key).copied(), limit.shown);
     }
-    let why = "No client is limited. A quota keeps one user or application from crowding out the others.";
+    let why = "Quotas prevent one user or application from crowding out the others.";
     ConsolePage::new(MenuEntry::QUOTAS, "Quotas")
         .summary(html! { @if !quotas.is_empty() { (counted(quotas.len(), "quota")) ". " (SUMMARY) } })
-        .actions(html! { @if may_alter { a.button.primary href=(visit.link(&["quotas", "new"])) { "Set a quota" } } })
+        .actions(html! { @if may_alter { a.button.primary href=(visit.link(&["quotas", "new"])) { "Add quota" } } })
         .body(table.or_else(empty("No quotas", html! { p { (why) } })).render(&visit))
         .show()
 }
@@ -88,13 +93,13 @@ async fn add(visit: Visit) -> PageOutcome {
         let owner = owner(|field| visit.form.as_ref().and_then(|form| form.get(field)).unwrap_or_default().trim())?;
         if let Some(Some(address)) = owner.0.get(&QuotaKind::Ip) {
             // The broker would look up a host name.
-            let wrong = |_| PageFailure::invalid(format!("IP address: '{address}' is no address such as 192.0.2.1"));
+            let wrong = |_| PageFailure::invalid(format!("Invalid IP address '{address}'. Example: 192.0.2.1"));
             address.parse::<IpAddr>().map_err(wrong)?;
         }
         let mut changes = typed_limits(&visit)?;
         changes.retain(|(_, limit)| limit.is_some());
         if changes.is_empty() {
-            return Err(PageFailure::invalid("Give at least one limit"));
+            return Err(PageFailure::invalid("Enter at least one limit"));
         }
         alter(&visit, &owner, &changes).await
     };
@@ -128,13 +133,13 @@ async fn alter(visit: &Visit, owner: &QuotaOwner, changes: &[(&str, Option<f64>)
     })
     .await;
     let verb = if changes.iter().any(|(_, limit)| limit.is_some()) { "Set" } else { "Removed" };
-    PageAnswer::done(visit.link(&["quotas"]), format!("{verb} the quota of {owner}"))
+    PageAnswer::done(visit.link(&["quotas"]), format!("{verb} quota for {owner}"))
 }
 
 async fn named_quota(visit: &Visit) -> Result<(QuotaOwner, QuotaRates), PageFailure> {
     let owner = owner(|parameter| visit.query.get(parameter).unwrap_or_default())?;
     let found = visit.client().describe_quotas().await?.remove_entry(&owner);
-    found.ok_or_else(|| PageFailure::not_found(format!("There is no quota of {owner}")))
+    found.ok_or_else(|| PageFailure::not_found(format!("No quota found for {owner}")))
 }
 
 /// The owner that a form or a link names.
@@ -145,11 +150,13 @@ fn owner<'a>(name_in: impl Fn(&str) -> &'a str) -> Result<QuotaOwner, PageFailur
             ("", false) => {}
             ("", true) => drop(owner.0.insert(kind, None)),
             (name, false) => drop(owner.0.insert(kind, Some(name.to_owned()))),
-            (_, true) => return Err(PageFailure::invalid(format!("{label}: give a name or the default, not both"))),
+            (_, true) => {
+                return Err(PageFailure::invalid(format!("{label}: enter a value or use the default, not both")));
+            }
         }
     }
     if owner.0.is_empty() || owner.0.len() > 1 && owner.0.contains_key(&QuotaKind::Ip) {
-        return Err(PageFailure::invalid("A quota applies to a user, a client id, both, or an IP address"));
+        return Err(PageFailure::invalid("A quota must apply to a user, a client ID, both, or an IP address"));
     }
     Ok(owner)
 }
@@ -157,7 +164,7 @@ fn owner<'a>(name_in: impl Fn(&str) -> &'a str) -> Result<QuotaOwner, PageFailur
 fn typed_limits<'a>(visit: &Visit) -> Result<Vec<(&'a str, Option<f64>)>, PageFailure> {
     let typed = FIELDS.iter().map(|limit| match visit.number::<f64>(limit.key, limit.label)? {
         Some(number) if !number.is_finite() || number <= 0.0 => {
-            Err(PageFailure::invalid(format!("{}: a limit is a number above 0", limit.label)))
+            Err(PageFailure::invalid(format!("{}: must be a number greater than 0", limit.label)))
         }
         number => Ok((limit.key, number)),
     });
@@ -165,10 +172,10 @@ fn typed_limits<'a>(visit: &Visit) -> Result<Vec<(&'a str, Option<f64>)>, PageFa
 }
 
 fn new_form(visit: &Visit) -> ConsolePage {
-    ConsolePage::new(MenuEntry::QUOTAS, "Set a quota").summary(html! { (SUMMARY) }).body(html! {
+    ConsolePage::new(MenuEntry::QUOTAS, "Add quota").summary(html! { (SUMMARY) }).body(html! {
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             h2 { "Applies to" }
-            p.muted { "A user, a client id, both, or an IP address. A default gives each one the limit for itself." }
+            p.muted { "A user, a client ID, both, or an IP address. A default applies to each one separately." }
             div.row { @for (kind, label, default) in OWNERS {
                 div.field {
                     (field(visit, kind.name(), label).text())
@@ -184,7 +191,7 @@ fn new_form(visit: &Visit) -> ConsolePage {
 
 fn form(visit: &Visit, owner: &QuotaOwner, limits: &QuotaRates) -> ConsolePage {
     let fields: Vec<_> = FIELDS.iter().filter(|limit| owner.keys().contains(&limit.key)).collect();
-    let summary = "Where a limit is empty or the quota is removed, a more general quota applies, if there is one.";
+    let summary = "If you clear a limit or remove the quota, any less specific quota applies instead.";
     ConsolePage::new(MenuEntry::QUOTAS, title(owner)).summary(html! { (summary) }).body(html! {
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             (limit_fields(visit, &fields, limits))

@@ -18,13 +18,13 @@ pub(super) fn with_columns<'a>(
     now_ms: i64,
     between: impl FnOnce(Listing<'a, RefusedRequest>) -> Listing<'a, RefusedRequest>,
 ) -> Listing<'a, RefusedRequest> {
-    between(listing.column("Reason", reason)).number("Times", |row| Some(row.count), grouped).number(
-        "Last",
+    between(listing.column("Reason", reason)).number("Count", |row| Some(row.count), grouped).number(
+        "Last seen",
         |row| Some((row.last_ms, row.first_ms, row.count)),
         move |(last_ms, first_ms, count)| {
             html! {
                 (moment(last_ms, now_ms))
-                @if count > 1 && last_ms - first_ms >= 1000 { small { "first " (moment(first_ms, now_ms)) } }
+                @if count > 1 && last_ms - first_ms >= 1000 { small { "first seen " (moment(first_ms, now_ms)) } }
             }
         },
     )
@@ -32,33 +32,36 @@ pub(super) fn with_columns<'a>(
 
 async fn list(visit: Visit) -> PageOutcome {
     let (found, now_ms) = (visit.client().refusals().await?, visit.now_ms());
-    let table = with_columns(Listing::new("Refusals", &found.refusals), now_ms, |it| it.column("Client", client))
-        .searched(|row| {
-            let RefusedRequest { principal, client_id, api, resource, error, reason, hosts, .. } = row;
-            format!("{principal} {client_id} {api} {resource} {error} {reason} {}", hosts.join(" "))
-        })
-        .or_else(empty(
-            "Nothing has been refused",
-            html! { p {
-                "When a client lacks an ACL, fails to log in, exceeds a quota or sends a batch that is too large, "
-                "the reason appears here, with the command that would allow it."
-            } },
-        ))
-        .render(&visit);
+    let table = with_columns(Listing::new("Rejected requests", &found.refusals), now_ms, |it| {
+        it.column("Client", client)
+    })
+    .searched(|row| {
+        let RefusedRequest { principal, client_id, api, resource, error, reason, hosts, .. } = row;
+        format!("{principal} {client_id} {api} {resource} {error} {reason} {}", hosts.join(" "))
+    })
+    .or_else(empty(
+        "No rejected requests",
+        html! { p {
+            "When a client is missing an ACL, fails to authenticate, exceeds a quota or sends an oversized batch, "
+            "the reason appears here, along with the command to fix it."
+        } },
+    ))
+    .render(&visit);
     let count: u64 = found.refusals.iter().map(|row| row.count).sum::<u64>() + found.left_out;
     let body = html! {
         (silent_nodes(&found.silent))
         @if !found.is_everybodys {
-            (banner(Tone::Plain, "These are only your own refusals", html! {
-                p { "Those of other principals need Describe on the cluster." }
+            (banner(Tone::Plain, "Showing only your own rejected requests", html! {
+                p { "To see other principals' requests, you need Describe permission on the cluster." }
             }))
         }
         (table)
     };
-    ConsolePage::new(MenuEntry::REFUSALS, "Refusals")
+    ConsolePage::new(MenuEntry::REFUSALS, "Rejected requests")
         .summary(html! {
-            (counted(count, "refusal")) " since the brokers started, " (time_span(now_ms - found.since_ms)) " ago"
-            @if found.left_out > 0 { ". The list has no room for " (grouped(found.left_out)) " of them" }
+            (counted(count, "rejected request")) " since the brokers started "
+            (time_span(now_ms - found.since_ms)) " ago"
+            @if found.left_out > 0 { ". The list is full and omits " (grouped(found.left_out)) " of them" }
         })
         .body(body)
         .live()
@@ -70,7 +73,7 @@ fn reason(row: &RefusedRequest) -> Markup {
         div.refusal {
             span.prose.muted[row.is_allowed_now] { (name(&row.reason)) "." }
             small {
-                @if row.is_allowed_now { (badge(Tone::Good, "Allowed by now")) " " }
+                @if row.is_allowed_now { (badge(Tone::Good, "Now allowed")) " " }
                 (row.api) " · " (row.error)
             }
             @for remedy in &row.remedies {
@@ -85,7 +88,7 @@ fn reason(row: &RefusedRequest) -> Markup {
 
 fn client(row: &RefusedRequest) -> Markup {
     html! {
-        @if row.principal.is_empty() { span.muted.nowrap { "not logged in" } }
+        @if row.principal.is_empty() { span.muted.nowrap { "unauthenticated" } }
         @else { span.brief { (name(&row.principal)) } }
         @if !row.client_id.is_empty() { small.brief { (name(&row.client_id)) } }
         small.brief { (name(&row.hosts.join(", "))) }

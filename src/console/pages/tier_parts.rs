@@ -10,11 +10,11 @@ use ottla_client::facts::TierOverview;
 /// The figures of the whole bucket.
 pub(super) fn of_cluster(tier: &TierOverview) -> Markup {
     let Some(bucket) = &tier.bucket else { return html! {} };
-    let objects = format!("{}, {} dead", counted(bucket.objects, "object"), byte_size(bucket.dead_bytes));
+    let objects = format!("{}, {} reclaimable", counted(bucket.objects, "object"), byte_size(bucket.dead_bytes));
     let age = bucket.restore_point_age_ms.map_or_else(none, |ms| html! { (whole_seconds(ms)) " old" });
     html! {
-        div.stats aria-label="Tier" {
-            (stat("In the tier", byte_size(bucket.bytes), objects))
+        div.stats aria-label="Tiered storage" {
+            (stat("Tiered storage", byte_size(bucket.bytes), objects))
             (to_upload(&tier.total))
             (stat("Restore point", age, html! { span.path title=(bucket.place) { (name(&bucket.place)) } }))
         }
@@ -25,13 +25,13 @@ pub(super) fn of_cluster(tier: &TierOverview) -> Markup {
 pub(super) fn of_topic(topic: &TopicTierFacts) -> Markup {
     let hint = match topic.mode {
         TierMode::Off => return html! {},
-        TierMode::Tiered => "stored once",
-        TierMode::ReadOnly => "uploads are stopped",
-        TierMode::FetchingBack => "being fetched back",
-        TierMode::Copied => "a copy for a restore",
+        TierMode::Tiered => "single copy",
+        TierMode::ReadOnly => "uploads disabled",
+        TierMode::FetchingBack => "copying back to local disk",
+        TierMode::Copied => "backup copy",
     };
     html! {
-        (stat("In the tier", byte_size(topic.sizes.tier_bytes), hint))
+        (stat("Tiered storage", byte_size(topic.sizes.tier_bytes), hint))
         @if topic.mode == TierMode::Tiered { (to_upload(&topic.sizes)) }
     }
 }
@@ -53,6 +53,6 @@ pub(super) fn whole_seconds(ms: i64) -> String {
 
 fn to_upload(sizes: &TierSizes) -> Markup {
     let hint =
-        if sizes.lag_ms > 0 { format!("due for {}", whole_seconds(sizes.lag_ms)) } else { "nothing is due".into() };
-    stat("To upload", byte_size(sizes.lag_bytes), hint)
+        if sizes.lag_ms > 0 { format!("waiting for {}", whole_seconds(sizes.lag_ms)) } else { "up to date".into() };
+    stat("Pending upload", byte_size(sizes.lag_bytes), hint)
 }

@@ -26,17 +26,17 @@ pub(super) fn routes() -> PageRoutes {
 pub(super) async fn holding(visit: &Visit, topics: &[&str]) -> Markup {
     let found = visit.client().open_transactions(Some(topics)).await.unwrap_or_default();
     let Some(first) = found.transactions.first().filter(|first| first.holds_back()) else { return html! {} };
-    explanation(first, html! { a href=(visit.link(&["transactions"])) { "See the transactions" } })
+    explanation(first, html! { a href=(visit.link(&["transactions"])) { "View transactions" } })
 }
 
 async fn list(visit: Visit) -> PageOutcome {
     let found = visit.client().open_transactions(None).await?;
     let is_operator = visit.caller.may_see(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
-    let scope = if is_operator { "the topics that you may describe" } else { "the topics that you may read" };
+    let scope = if is_operator { "topics you can describe" } else { "topics you can read" };
     let nothing = html! {
         p {
             "While a transaction is open, consumers with isolation.level=read_committed wait at its first offset. "
-            "This page then names it and the groups that wait, for " (scope) "."
+            "This page lists open transactions and the groups they block, for " (scope) "."
         }
     };
     let table = Listing::new("Transactions", &found.transactions)
@@ -54,8 +54,8 @@ async fn list(visit: Visit) -> PageOutcome {
         })
         .column("State", |one| badge(tone(one), &one.state))
         .column("Partitions", |one| partitions(&visit, one))
-        .column("Groups that wait", |one| groups(&visit, one))
-        .number("Held offsets", |one| Some(one.held_offsets()), grouped)
+        .column("Blocked groups", |one| groups(&visit, one))
+        .number("Blocked offsets", |one| Some(one.held_offsets()), grouped)
         .number("Open for", |one| Some(one.age_ms), time_span)
         .number("Timeout", |one| one.timeout_ms, time_span)
         .column("", |one| {
@@ -77,10 +77,10 @@ async fn list(visit: Visit) -> PageOutcome {
             }
         }
         (table)
-        @if found.left_out > 0 { small { (counted(found.left_out, "further partition")) " had no room in the list." } }
-        @if found.groups_incomplete { small { "Not every group was looked at, so more may wait." } }
+        @if found.left_out > 0 { small { (counted(found.left_out, "more partition")) " not shown." } }
+        @if found.groups_incomplete { small { "Not all groups were checked, so more may be blocked." } }
     };
-    let summary = html! { "Those that are open now, the oldest first" };
+    let summary = html! { "Open transactions, oldest first" };
     ConsolePage::new(MenuEntry::TRANSACTIONS, "Transactions").summary(summary).body(body).live().show()
 }
 
@@ -91,26 +91,26 @@ async fn preview(visit: Visit) -> PageOutcome {
         .column("Topic", |write| html! { a href=(visit.topic_link(&write.topic)) { (name(&write.topic)) } })
         .number("Partition", |write| Some(write.partition), grouped)
         .number("First offset", |write| Some(write.first_offset), grouped)
-        .number("End", |write| Some(write.end), grouped)
+        .number("End offset", |write| Some(write.end), grouped)
         .number("Last write", |write| Some(write.idle_ms), |idle_ms| time_span(idle_ms) + " ago")
         .render(&visit);
     let effect = html! {
         p {
-            "An abort marker is written to " (counted(hanging.partitions.len(), "partition")) ". Consumers with "
-            "read_committed then go on, and never get the records of this transaction. The records of other "
-            "producers stay. This cannot be undone."
+            "An abort marker will be written to " (counted(hanging.partitions.len(), "partition")) ". Consumers with "
+            "read_committed will resume and skip this transaction's records. Records from other "
+            "producers are not affected. This cannot be undone."
         }
         @if may_abort(&visit) {
             form.row method="post" action=(visit.link(&["transactions", "abort"])) {
                 (hidden("producer", &producer_id.to_string()))
-                button.primary.danger { "Abort the transaction" }
+                button.primary.danger { "Abort transaction" }
                 a.button href=(visit.link(&["transactions"])) { "Cancel" }
             }
         } @else {
-            p.muted { "To abort it you need Alter on the cluster." }
+            p.muted { "This requires Alter permission on the cluster." }
         }
     };
-    let body = html! { (explanation(hanging, html! {})) (table) (card("What an abort does", effect)) };
+    let body = html! { (explanation(hanging, html! {})) (table) (card("Confirm", effect)) };
     ConsolePage::new(MenuEntry::TRANSACTIONS, format!("Abort the transaction of producer {producer_id}"))
         .body(body)
         .show()
@@ -119,12 +119,12 @@ async fn preview(visit: Visit) -> PageOutcome {
 async fn abort(visit: Visit) -> PageOutcome {
     let producer_id = producer_of(&visit)?;
     let partitions = counted(visit.client().abort_hanging(producer_id).await?.len(), "partition");
-    let notice = format!("The transaction of producer {producer_id} is aborted in {partitions}");
+    let notice = format!("Aborted the transaction of producer {producer_id} in {partitions}");
     PageAnswer::done(visit.link(&["transactions"]), notice)
 }
 
 fn producer_of(visit: &Visit) -> Result<ProducerId, PageFailure> {
-    visit.number("producer", "Producer id")?.ok_or_else(|| PageFailure::invalid("The producer id is missing"))
+    visit.number("producer", "Producer ID")?.ok_or_else(|| PageFailure::invalid("The producer ID is missing"))
 }
 
 fn may_abort(visit: &Visit) -> bool {
@@ -144,7 +144,7 @@ fn client_of(visit: &Visit, transaction: &UnendedTransaction) -> Markup {
     let Some((id, client)) = transaction.transactional_id.as_ref().zip(transaction.client.as_ref()) else {
         return html! {};
     };
-    html! { "Its client is " a href=(visit.link(&["clients"]).with("q", id)) { (name(client)) } "." }
+    html! { "Client: " a href=(visit.link(&["clients"]).with("q", id)) { (name(client)) } "." }
 }
 
 fn tone(transaction: &UnendedTransaction) -> Tone {

@@ -30,7 +30,7 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         .or_else(empty(
             "No ACLs yet",
             html! {
-                p { "Give rights with a " a href=(visit.link(&["roles"])) { "role" } ", or one by one:" }
+                p { "Grant permissions with a " a href=(visit.link(&["roles"])) { "role" } ", or add individual ACLs:" }
                 (command("ottla acls add --principal User:alice --producer --topic orders"))
             },
         ));
@@ -38,7 +38,7 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::ACLS, "ACLs")
         .summary(html! {
             (counted(acls.len(), "ACL"))
-            @if denials > 0 { ", with " (counted(denials, "denial")) ". A denial beats everything that is allowed." }
+            @if denials > 0 { ", including " (counted(denials, "deny rule")) ". Deny rules override allow rules." }
         })
         .actions(html! { @if may_change { a.button.primary href=(visit.link(&["acls", "new"])) { "Add ACLs" } } })
         .body(table)
@@ -82,18 +82,18 @@ pub(super) async fn removal(visit: Visit) -> PageOutcome {
         (properties([
             ("Principal", name(&grant.principal)),
             ("Resource", resource(&grant.pattern)),
-            ("From", if grant.host == WILDCARD { html! { "every host" } } else { name(&grant.host) }),
+            ("Host", if grant.host == WILDCARD { html! { "any host" } } else { name(&grant.host) }),
         ]))
         fieldset {
-            legend { @if is_denial { "No longer deny" } @else { "No longer allow" } }
+            legend { @if is_denial { "Denied operations to remove" } @else { "Allowed operations to remove" } }
             @for word in grant.operations.iter().map(|operation| operation_word(*operation)) {
                 (field(&visit, &word, &word).checkbox())
             }
         }
-        p.muted { "The change applies from each client's next request on." }
+        p.muted { "The change takes effect on each client's next request." }
     };
-    let button = html! { button.primary.danger { "Remove the ACLs" } };
-    let form = form_card("What is removed", &removal_link(&visit, &grant), fields, button, &visit.link(&["acls"]));
+    let button = html! { button.primary.danger { "Remove ACLs" } };
+    let form = form_card("ACLs to remove", &removal_link(&visit, &grant), fields, button, &visit.link(&["acls"]));
     ConsolePage::new(MenuEntry::ACLS, "Remove ACLs").body(form).show()
 }
 
@@ -103,7 +103,10 @@ pub(super) async fn remove(visit: Visit) -> PageOutcome {
     if removed.is_empty() {
         return Err(PageFailure::not_found("These ACLs do not exist"));
     }
-    PageAnswer::done(visit.link(&["acls"]), format!("Removed {} of {}", counted(removed.len(), "ACL"), grant.principal))
+    PageAnswer::done(
+        visit.link(&["acls"]),
+        format!("Removed {} for {}", counted(removed.len(), "ACL"), grant.principal),
+    )
 }
 
 fn new_page(visit: &Visit) -> ConsolePage {
@@ -111,13 +114,13 @@ fn new_page(visit: &Visit) -> ConsolePage {
     let fields = html! {
         div.row {
             (field(visit, "principal", "Principal").required().placeholder("User:alice")
-                .hint("Or Role:name, Group:name; User:* is everybody").text())
-            (field(visit, "permission", "Permission").select([("ALLOW", "allow"), ("DENY", "deny")]))
+                .hint("User:name, Role:name or Group:name. User:* matches all users.").text())
+            (field(visit, "permission", "Permission").select([("ALLOW", "Allow"), ("DENY", "Deny")]))
         }
         div.row {
-            (field(visit, "type", "Resource").select(types))
-            (field(visit, "pattern", "Match").select([("LITERAL", "this name"), ("PREFIXED", "this prefix")]))
-            (field(visit, "name", "Name").hint("* for all; none for the cluster").text())
+            (field(visit, "type", "Resource type").select(types))
+            (field(visit, "pattern", "Pattern type").select([("LITERAL", "Literal"), ("PREFIXED", "Prefixed")]))
+            (field(visit, "name", "Resource name").hint("Use * for all. Leave empty for the cluster.").text())
         }
         fieldset.choices {
             legend { "Operations" }
@@ -125,10 +128,10 @@ fn new_page(visit: &Visit) -> ConsolePage {
                 (field(visit, &word, &word).checkbox())
             }
         }
-        (field(visit, "host", "Host").placeholder("*").hint("An IP address, or a range such as 10.0.0.0/8").text())
+        (field(visit, "host", "Host").placeholder("*").hint("An IP address or CIDR range, such as 10.0.0.0/8").text())
     };
     let (action, button) = (visit.link(&["acls", "new"]), html! { button.primary { "Add" } });
-    let form = form_card("One ACL for each operation", &action, fields, button, &visit.link(&["acls"]));
+    let form = form_card("One ACL is created per operation", &action, fields, button, &visit.link(&["acls"]));
     ConsolePage::new(MenuEntry::ACLS, "Add ACLs").body(form)
 }
 
@@ -153,7 +156,7 @@ fn linked_grant(visit: &Visit) -> Result<AclGrant, PageFailure> {
 fn read_grant(visit: &Visit, principal: &str, name: &str, host: &str) -> Result<AclGrant, PageFailure> {
     fn chosen<T: Copy>(visit: &Visit, key: &str, all: &[T], name: fn(T) -> &'static str) -> Result<T, PageFailure> {
         let found = all.iter().copied().find(|value| name(*value) == visit.text(key));
-        found.ok_or_else(|| PageFailure::invalid(format!("The field {key} has no known value")))
+        found.ok_or_else(|| PageFailure::invalid(format!("Missing or invalid value for the {key} field")))
     }
     let pattern = ResourcePattern {
         resource_type: chosen(visit, "type", ResourceType::ALL_VALUES, ResourceType::name)?,
@@ -178,7 +181,7 @@ fn acls_of(AclGrant { principal, pattern, permission, host, operations }: &AclGr
     let rule =
         |operation| AclRule { principal: principal.clone(), host: host.clone(), operation, permission: *permission };
     match operations.is_empty() {
-        true => Err(PageFailure::invalid("Choose at least one operation")),
+        true => Err(PageFailure::invalid("Select at least one operation")),
         false => {
             Ok(operations.iter().map(|operation| Acl { pattern: pattern.clone(), rule: rule(*operation) }).collect())
         }

@@ -60,7 +60,7 @@ fn may_change(visit: &Visit) -> bool {
 /// The parameter `name`, which says whom a page is about.
 fn named(visit: &Visit) -> Result<&str, PageFailure> {
     let name = visit.query.get("name").filter(|name| !name.is_empty());
-    name.ok_or_else(|| PageFailure::invalid("The address lacks the parameter name"))
+    name.ok_or_else(|| PageFailure::invalid("The URL is missing the 'name' parameter"))
 }
 
 fn user_link(visit: &Visit, page: &str, user: &str) -> Link {
@@ -74,7 +74,7 @@ fn role_link(visit: &Visit, page: &str, role: &str) -> Link {
 /// A principal, as a link to its page if it has one.
 fn principal(visit: &Visit, text: &str) -> Markup {
     let link = match text.split_once(':') {
-        _ if text == EVERYBODY => return html! { (name(text)) small { "everybody" } },
+        _ if text == EVERYBODY => return html! { (name(text)) small { "all users" } },
         Some((USER, user)) => Some(user_link(visit, "user", user)),
         Some((MEMBERS, role)) => Some(role_link(visit, "role", role)),
         _ => role_of(text).map(|role| role_link(visit, "role", role)),
@@ -136,7 +136,7 @@ fn form_page(page: ConsolePage, failure: Option<PageFailure>) -> PageOutcome {
 fn without_authorizer(entry: MenuEntry) -> PageOutcome {
     let advice = html! {
         p {
-            "Every client may do everything. To use ACLs and roles, name the nodes and the first administrator in "
+            "All clients have full access. To use ACLs and roles, list the nodes and the first administrator in "
             code { "super.users" } ", and set this on every node:"
         }
         (command("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"))

@@ -31,7 +31,7 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         .or_else(empty(
             "No roles yet",
             html! {
-                p { "A role bundles rights, and is given to users and to groups of your identity provider." }
+                p { "A role is a set of permissions that you assign to users or identity provider groups." }
                 (command("ottla roles create analyst --preset reader --prefix sales-"))
             },
         ))
@@ -39,7 +39,7 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
     let new = visit.link(&["roles", "new"]);
     ConsolePage::new(MenuEntry::ROLES, "Roles")
         .summary(html! { (counted(access.roles.len(), "role")) })
-        .actions(html! { @if may_change(&visit) { a.button.primary href=(new) { "Create a role" } } })
+        .actions(html! { @if may_change(&visit) { a.button.primary href=(new) { "Create role" } } })
         .body(html! { (warnings(&access)) (table) })
         .show()
 }
@@ -64,8 +64,8 @@ pub(super) async fn create(visit: Visit) -> PageOutcome {
         let acls = RolePreset::named(visit.text("preset")).and_then(|preset| preset.acls(role, &scope));
         let acls = acls.map_err(PageFailure::invalid)?;
         access.create_role(&client, role, &acls, visit.flag("extend")).await?;
-        let verb = if access.roles.contains_key(role) { "Extended" } else { "Created" };
-        PageAnswer::done(role_link(&visit, "role", role), format!("{verb} the role {role}"))
+        let verb = if access.roles.contains_key(role) { "Updated" } else { "Created" };
+        PageAnswer::done(role_link(&visit, "role", role), format!("{verb} role {role}"))
     };
     created.await.or_else(|failure| form_page(new_page(&visit, &access), Some(failure)))
 }
@@ -76,7 +76,7 @@ pub(super) async fn assign(visit: Visit) -> PageOutcome {
     let member = visit.query.get("stored").map_or_else(|| member_principal(visit.text("member")), String::from);
     let access = ClusterAccess::read(&client, None).await?;
     match access.assign(&client, role, std::slice::from_ref(&member)).await {
-        Ok(()) => PageAnswer::done(role_link(&visit, "role", role), format!("{member} has the role {role}")),
+        Ok(()) => PageAnswer::done(role_link(&visit, "role", role), format!("Assigned role {role} to {member}")),
         Err(error) => form_page(role_page(&visit, &access)?, Some(error.into())),
     }
 }
@@ -85,10 +85,10 @@ pub(super) async fn unassignment(visit: Visit) -> PageOutcome {
     let access = ClusterAccess::read(&visit.client(), None).await?;
     let (role, member) = (access.role(named(&visit)?)?, visit.exact("member").unwrap_or_default());
     if !role.lists(member) {
-        return Err(PageFailure::not_found(format!("{member} is no member of the role '{}'", role.name)));
+        return Err(PageFailure::not_found(format!("{member} is not a member of role '{}'", role.name)));
     }
-    let effect = html! { strong { (name(member)) } " loses the rights and denials below with its next request." };
-    confirmation(&visit, role, "Remove the member", effect)
+    let effect = html! { strong { (name(member)) } " will lose the allow and deny rules below on its next request." };
+    confirmation(&visit, role, "Remove member", effect)
 }
 
 pub(super) async fn unassign(visit: Visit) -> PageOutcome {
@@ -99,7 +99,7 @@ pub(super) async fn unassign(visit: Visit) -> PageOutcome {
     // A role without rights ends with its last member.
     let next =
         if access.role(role)?.acls.is_empty() { visit.link(&["roles"]) } else { role_link(&visit, "role", role) };
-    PageAnswer::done(next, format!("{member} no longer has the role {role}"))
+    PageAnswer::done(next, format!("Removed {member} from role {role}"))
 }
 
 pub(super) async fn deletion(visit: Visit) -> PageOutcome {
@@ -107,15 +107,15 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
     let role = access.role(named(&visit)?)?;
     let effect = html! {
         "The role has " (counted(role.members.len(), "member"))
-        ". Its members lose the rights and denials below with their next request."
+        ". Members will lose the allow and deny rules below on their next request."
     };
-    confirmation(&visit, role, "Delete the role", effect)
+    confirmation(&visit, role, "Delete role", effect)
 }
 
 pub(super) async fn delete(visit: Visit) -> PageOutcome {
     let (role, client) = (named(&visit)?, visit.client());
     ClusterAccess::read(&client, None).await?.delete_role(&client, role).await?;
-    PageAnswer::done(visit.link(&["roles"]), format!("Deleted the role {role}"))
+    PageAnswer::done(visit.link(&["roles"]), format!("Deleted role {role}"))
 }
 
 fn role_page(visit: &Visit, access: &ClusterAccess) -> Result<ConsolePage, PageFailure> {
@@ -123,14 +123,14 @@ fn role_page(visit: &Visit, access: &ClusterAccess) -> Result<ConsolePage, PageF
     let (grants, may_change) = (grants_of(&role.acls), may_change(visit));
     let add = visit.link(&["acls", "new"]).with("principal", format!("{ROLE}:{}", role.name));
     let extend = visit.link(&["roles", "new"]).with("role", &role.name).with("extend", "true");
-    let rights = with_removal(with_rights(Listing::titled("Rights", &grants)), visit)
+    let rights = with_removal(with_rights(Listing::titled("Permissions", &grants)), visit)
         .tools(html! {
             @if may_change {
-                a.button.small href=(extend) { "Add a preset" }
+                a.button.small href=(extend) { "Add preset" }
                 a.button.small href=(add) { "Add ACLs" }
             }
         })
-        .or_else(empty("No rights", html! { p { "The role allows its members nothing." } }))
+        .or_else(empty("No permissions", html! { p { "This role does not grant any access." } }))
         .render(visit);
     let delete = role_link(visit, "delete", &role.name);
     Ok(ConsolePage::new(MenuEntry::ROLES, &role.name)
@@ -144,12 +144,9 @@ fn members(visit: &Visit, role: &RoleDescription) -> Markup {
     let (all, assign): (Vec<_>, _) = (all.collect(), role_link(visit, "assign", &role.name));
     let table = Listing::titled("Members", &all)
         .column("Member", |(member, counts)| {
-            html! { (principal(visit, member)) @if !counts { " " (badge(Tone::Warn, "without effect")) } }
+            html! { (principal(visit, member)) @if !counts { " " (badge(Tone::Warn, "inactive")) } }
         })
-        .or_else(empty(
-            "No members",
-            html! { p { "Give the role to a user, or to a group of your identity provider." } },
-        ));
+        .or_else(empty("No members", html! { p { "Assign this role to a user or an identity provider group." } }));
     if !may_change(visit) {
         return table.render(visit);
     }
@@ -184,7 +181,7 @@ fn some_members(role: &RoleDescription) -> Markup {
             @let more = role.members.len().saturating_sub(MEMBERS_SHOWN);
             @if more > 0 { span.muted { " and " (more) " more" } }
             @if !role.dormant.is_empty() {
-                " " (badge(Tone::Warn, &format!("{} without effect", role.dormant.len())))
+                " " (badge(Tone::Warn, &format!("{} inactive", role.dormant.len())))
             } @else if role.members.is_empty() {
                 (none())
             }
@@ -209,36 +206,36 @@ fn new_page(visit: &Visit, access: &ClusterAccess) -> ConsolePage {
     };
     let fields = html! {
         (field(visit, "role", "Name").required().placeholder("analyst").text())
-        (presets("Rights on some resources", false))
-        (presets("Rights on the whole cluster", true))
+        (presets("Permissions on specific resources", false))
+        (presets("Cluster-wide permissions", true))
         (field(visit, "prefix", "Prefix").placeholder("sales-")
-            .hint("Of topics, groups and transactional ids. Or name single ones below, with * for all")
+            .hint("Matches topics, groups and transactional IDs. Or enter exact names below (* for all).")
             .text())
         div.row {
             (field(visit, "topic", "Topic").text())
             (field(visit, "group", "Group").text())
-            (field(visit, "id", "Transactional id").text())
+            (field(visit, "id", "Transactional ID").text())
         }
-        (field(visit, "extend", "If the role exists, add these rights to it").checkbox())
+        (field(visit, "extend", "If the role already exists, add these permissions to it").checkbox())
     };
     let (action, button) = (visit.link(&["roles", "new"]), html! { button.primary { "Create" } });
-    let form = form_card("From a preset", &action, fields, button, &visit.link(&["roles"]));
+    let form = form_card("Choose a preset", &action, fields, button, &visit.link(&["roles"]));
     let warning =
         html! { @if let Some(warning) = access.closing_warning() { (banner(Tone::Warn, warning, html! {})) } };
-    ConsolePage::new(MenuEntry::ROLES, "Create a role").body(html! { (warning) (form) })
+    ConsolePage::new(MenuEntry::ROLES, "Create role").body(html! { (warning) (form) })
 }
 
 /// Asks before a change that takes the role's rights from clients.
 fn confirmation(visit: &Visit, role: &RoleDescription, deed: &str, effect: Markup) -> PageOutcome {
     let (back, grants) = (role_link(visit, "role", &role.name), grants_of(&role.acls));
     let form = form_card(
-        "What happens",
+        "Confirm",
         &visit.here(),
         html! { p { (effect) } },
         html! { button.primary.danger { (deed) } },
         &back,
     );
-    let rights = with_rights(Listing::titled("Rights", &grants)).render(visit);
+    let rights = with_rights(Listing::titled("Permissions", &grants)).render(visit);
     ConsolePage::new(MenuEntry::ROLES, deed).below(&role.name, back).body(html! { (form) (rights) }).show()
 }
 

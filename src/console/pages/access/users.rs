@@ -20,20 +20,20 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         .column("Name", |user| html! { a href=(user_link(&visit, "user", &user.name)) { (name(&user.name)) } })
         .sorted(|a, b| a.name.cmp(&b.name))
         .column("Roles", |user| roles(&visit, user))
-        .column("Password", mechanisms)
-        .number("Own ACLs", |user| Some(user.own_acls as u64), grouped)
+        .column("SCRAM credentials", mechanisms)
+        .number("Direct ACLs", |user| Some(user.own_acls as u64), grouped)
         .or_else(empty(
             "No users yet",
             html! {
-                p { "A user logs in with its password on a listener with SCRAM." }
+                p { "Users authenticate with a password on SASL/SCRAM listeners." }
                 (command("ottla users create alice"))
             },
         ))
         .render(&visit);
     let new = visit.link(&["users", "new"]);
     ConsolePage::new(MenuEntry::USERS, "Users")
-        .summary(html! { (counted(users.len(), "user")) " with a password of SCRAM, a role or an ACL" })
-        .actions(html! { @if may_change(&visit) { a.button.primary href=(new) { "Create a user" } } })
+        .summary(html! { (counted(users.len(), "user")) " with SCRAM credentials, roles or ACLs" })
+        .actions(html! { @if may_change(&visit) { a.button.primary href=(new) { "Create user" } } })
         .body(table)
         .show()
 }
@@ -42,35 +42,35 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let rights = UserRights::read(&visit.client(), named(&visit)?).await?;
     let (user, grants, may_change) = (&rights.user, grants_of(&rights.acls), may_change(&visit));
     let add = visit.link(&["acls", "new"]).with("principal", format!("{USER}:{}", user.name));
-    let table = with_rights(Listing::titled("Rights", &grants))
-        .column("Through", |grant| principal(&visit, &grant.principal))
+    let table = with_rights(Listing::titled("Permissions", &grants))
+        .column("Source", |grant| principal(&visit, &grant.principal))
         .tools(html! { @if may_change { a.button.small href=(add) { "Add ACLs" } } })
         .or_else(empty(
-            "No ACL applies to this user",
-            html! { p { "Give it a " a href=(visit.link(&["roles"])) { "role" } ", or add ACLs of its own." } },
+            "No ACLs apply to this user",
+            html! { p { "Assign a " a href=(visit.link(&["roles"])) { "role" } ", or add ACLs for this user." } },
         ))
         .render(&visit);
     let body = html! {
         @if !rights.has_authorizer {
-            (banner(Tone::Plain, "The cluster has no authorizer, so every client may do everything", html! {}))
+            (banner(Tone::Plain, "The cluster has no authorizer, so all clients have full access", html! {}))
         } @else if rights.is_super_user {
-            (banner(Tone::Plain, "super.users names this user, so it may do everything", html! {}))
+            (banner(Tone::Plain, "This user is listed in super.users and has full access", html! {}))
         }
-        (card("Login and roles", properties([("Password", mechanisms(user)), ("Roles", roles(&visit, user))])))
+        (card("Details", properties([("SCRAM credentials", mechanisms(user)), ("Roles", roles(&visit, user))])))
         @if rights.has_authorizer && !rights.is_super_user {
             (table)
-            p.muted { "A user that logs in with a token also has the rights and denials of the groups in it." }
+            p.muted { "If the user authenticates with a token, the ACLs of the token's groups also apply." }
         }
     };
     let actions = html! {
         @if may_change {
-            a.button href=(user_link(&visit, "password", &user.name)) { "Set the password" }
+            a.button href=(user_link(&visit, "password", &user.name)) { "Set password" }
             @if !user.mechanisms.is_empty() || !rights.bequest.is_empty() {
                 a.button.danger href=(user_link(&visit, "delete", &user.name)) { "Delete" }
             }
         }
     };
-    let summary = html! { (counted(user.roles.len(), "role")) ", " (counted(user.own_acls, "ACL")) " of its own" };
+    let summary = html! { (counted(user.roles.len(), "role")) ", " (counted(user.own_acls, "direct ACL")) };
     ConsolePage::new(MenuEntry::USERS, &user.name).summary(summary).actions(actions).body(body).show()
 }
 
@@ -81,7 +81,7 @@ pub(super) async fn new(visit: Visit) -> PageOutcome {
 pub(super) async fn create(visit: Visit) -> PageOutcome {
     let user = visit.text("user");
     match save_password(&visit, user, true).await {
-        Ok(()) => PageAnswer::done(user_link(&visit, "user", user), format!("Created the user {user}")),
+        Ok(()) => PageAnswer::done(user_link(&visit, "user", user), format!("Created user {user}")),
         Err(failure) => form_page(new_page(&visit), Some(failure)),
     }
 }
@@ -93,42 +93,42 @@ pub(super) async fn password(visit: Visit) -> PageOutcome {
 pub(super) async fn change_password(visit: Visit) -> PageOutcome {
     let user = named(&visit)?;
     match save_password(&visit, user, false).await {
-        Ok(()) => PageAnswer::done(user_link(&visit, "user", user), format!("Set the password of {user}")),
+        Ok(()) => PageAnswer::done(user_link(&visit, "user", user), format!("Password set for {user}")),
         Err(failure) => form_page(password_page(&visit, user), Some(failure)),
     }
 }
 
 pub(super) async fn deletion(visit: Visit) -> PageOutcome {
     let UserRights { user, bequest, .. } = UserRights::read(&visit.client(), named(&visit)?).await?;
-    let memberships = counted(bequest.len() - user.own_acls, "membership");
-    let also = format!("Also remove its {} and {memberships}", counted(user.own_acls, "ACL"));
+    let memberships = counted(bequest.len() - user.own_acls, "role membership");
+    let also = format!("Also remove the user's {} and {memberships}", counted(user.own_acls, "ACL"));
     let fields = html! {
         @if user.mechanisms.is_empty() {
-            p { "The user has no password here, so it can still log in as before." }
+            p { "This user has no SCRAM credentials to delete, and can still authenticate as before." }
         } @else {
-            p { "Its password is deleted. Connections that are open stay until they have to log in again." }
+            p { "The SCRAM credentials will be deleted. Open connections last until they must reauthenticate." }
         }
         @if !bequest.is_empty() {
-            (field(&visit, "acls", &also).hint("Else any user of this name has them.").checkbox())
+            (field(&visit, "acls", &also).hint("Otherwise they apply to any user with this name.").checkbox())
         }
     };
     let (action, back) = (user_link(&visit, "delete", &user.name), user_link(&visit, "user", &user.name));
-    let form = form_card("What happens", &action, fields, html! { button.primary.danger { "Delete the user" } }, &back);
-    ConsolePage::new(MenuEntry::USERS, "Delete the user").below(&user.name, back).body(form).show()
+    let form = form_card("Confirm", &action, fields, html! { button.primary.danger { "Delete user" } }, &back);
+    ConsolePage::new(MenuEntry::USERS, "Delete user").below(&user.name, back).body(form).show()
 }
 
 pub(super) async fn delete(visit: Visit) -> PageOutcome {
     let (user, client) = (named(&visit)?, visit.client());
     let acls = if visit.flag("acls") { UserRights::read(&client, user).await?.bequest } else { Vec::new() };
     delete_user(&client, user, &acls).await?;
-    PageAnswer::done(visit.link(&["users"]), format!("Deleted the user {user}"))
+    PageAnswer::done(visit.link(&["users"]), format!("Deleted user {user}"))
 }
 
 async fn save_password(visit: &Visit, user: &str, must_be_new: bool) -> Result<(), PageFailure> {
     // Never from the query, which proxies log.
     let [password, again] = ["password", "again"].map(|key| visit.form.as_ref()?.get(key));
     if password != again {
-        return Err(PageFailure::invalid("The two passwords differ"));
+        return Err(PageFailure::invalid("The passwords do not match"));
     }
     set_password(&visit.client(), user, &Secret(password.unwrap_or_default().into()), must_be_new).await?;
     Ok(())
@@ -136,34 +136,35 @@ async fn save_password(visit: &Visit, user: &str, must_be_new: bool) -> Result<(
 
 fn new_page(visit: &Visit) -> ConsolePage {
     let fields =
-        html! { (field(visit, "user", "Name").required().placeholder("alice").text()) (password_fields(visit)) };
+        html! { (field(visit, "user", "Username").required().placeholder("alice").text()) (password_fields(visit)) };
     let (action, button) = (visit.link(&["users", "new"]), html! { button.primary { "Create" } });
-    let form = form_card("For SCRAM-SHA-256 and SCRAM-SHA-512", &action, fields, button, &visit.link(&["users"]));
-    ConsolePage::new(MenuEntry::USERS, "Create a user").body(form)
+    let form =
+        form_card("SCRAM-SHA-256 and SCRAM-SHA-512 credentials", &action, fields, button, &visit.link(&["users"]));
+    ConsolePage::new(MenuEntry::USERS, "Create user").body(form)
 }
 
 fn password_page(visit: &Visit, user: &str) -> ConsolePage {
     let fields = html! {
         (password_fields(visit))
-        p.muted { "New connections need it at once. The user's sessions in the console end." }
+        p.muted { "New connections must use the new password. The user is logged out of the console." }
     };
     let (action, back) = (user_link(visit, "password", user), user_link(visit, "user", user));
-    let form = form_card("For listeners with SCRAM", &action, fields, html! { button.primary { "Save" } }, &back);
-    ConsolePage::new(MenuEntry::USERS, "Set the password").below(user, back).body(form)
+    let form = form_card("SCRAM credentials", &action, fields, html! { button.primary { "Save" } }, &back);
+    ConsolePage::new(MenuEntry::USERS, "Set password").below(user, back).body(form)
 }
 
 fn password_fields(visit: &Visit) -> Markup {
     html! {
         div.row {
             (field(visit, "password", "Password").required().password())
-            (field(visit, "again", "Once more").required().password())
+            (field(visit, "again", "Confirm password").required().password())
         }
     }
 }
 
 fn mechanisms(user: &UserOverview) -> Markup {
     html! {
-        @if user.mechanisms.is_empty() { span.muted { "not managed here" } }
+        @if user.mechanisms.is_empty() { span.muted { "none" } }
         @for mechanism in &user.mechanisms { (badge(Tone::Plain, mechanism)) " " }
     }
 }

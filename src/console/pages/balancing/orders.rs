@@ -11,23 +11,23 @@ use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, V
 use ottla_admin::balancing::{BalancingInquiry, BalancingReport};
 use ottla_tools::balancing::{self, Leavers, words};
 
-const FACTOR_LABEL: &str = "Least replication factor";
+const FACTOR_LABEL: &str = "Minimum replication factor";
 
 pub(super) async fn preview_run(visit: Visit) -> PageOutcome {
     let planned = async { Ok(balancing::plan_run(&visit.client(), factor(&visit)?, MOVES_LISTED).await?) };
     let planned: Result<_, PageFailure> = planned.await;
-    let hint = "Partitions with fewer replicas get more, those of internal topics too. Empty: each keeps its number.";
+    let hint = "Adds replicas to partitions that have fewer, including internal topics. Leave empty for no change.";
     let choice = html! {
         form.stack method="get" {
             (field(&visit, "factor", FACTOR_LABEL).hint(hint).number())
-            div.row { button { "Show the plan" } }
+            div.row { button { "Preview plan" } }
         }
     };
-    let page = ConsolePage::new(MenuEntry::BALANCING, "Start a run");
+    let page = ConsolePage::new(MenuEntry::BALANCING, "Start balancing run");
     match planned {
         Err(failure) if failure.status == 400 => page.body(card("Replicas", choice)).failed(&failure).show(),
         planned => {
-            let (report, effect) = (planned?, "The controller spreads replicas and leaders evenly over the brokers.");
+            let (report, effect) = (planned?, "The controller spreads replicas and leaders evenly across brokers.");
             let order = order_card(&visit, &report, ("run", "factor"), effect);
             page.body(html! { div.columns { (order) (card("Replicas", choice)) } (whole_plan(&visit, &report)) }).show()
         }
@@ -38,12 +38,12 @@ pub(super) async fn start_run(visit: Visit) -> PageOutcome {
     let (client, factor) = (visit.client(), factor(&visit)?);
     balancing::plan_run(&client, factor, 0).await?;
     balancing::start_run(&client, factor).await?;
-    done(&visit, "The run has started".into())
+    done(&visit, "Balancing run started".into())
 }
 
 pub(super) async fn cancel_run(visit: Visit) -> PageOutcome {
     balancing::cancel_run(&visit.client()).await?;
-    done(&visit, "No run is under way any more. What has moved stays where it is".into())
+    done(&visit, "Balancing run stopped. Completed reassignments are not reverted".into())
 }
 
 pub(super) async fn preview_drain(visit: Visit) -> PageOutcome {
@@ -51,8 +51,7 @@ pub(super) async fn preview_drain(visit: Visit) -> PageOutcome {
     let inquiry = BalancingInquiry { drain: vec![id], moves_named: MOVES_LISTED, ..BalancingInquiry::default() };
     let report = balancing::report(&visit.client(), &inquiry).await?;
     Leavers::to_drain(&[id], &report)?;
-    let effect =
-        "The broker gives up its leaderships and replicas, and takes no new ones until the drain is cancelled.";
+    let effect = "All leaders and replicas move off the broker, and it gets no new ones until the drain is cancelled.";
     let body = html! { (order_card(&visit, &report, ("drain", "broker"), effect)) (whole_plan(&visit, &report)) };
     ConsolePage::new(MenuEntry::BALANCING, format!("Drain broker {id}")).body(body).show()
 }
@@ -60,13 +59,13 @@ pub(super) async fn preview_drain(visit: Visit) -> PageOutcome {
 pub(super) async fn start_drain(visit: Visit) -> PageOutcome {
     let id = broker(&visit)?;
     balancing::start_drain(&visit.client(), &[id]).await?;
-    done(&visit, format!("The drain of broker {id} has started"))
+    done(&visit, format!("Started draining broker {id}"))
 }
 
 pub(super) async fn cancel_drain(visit: Visit) -> PageOutcome {
     let id = broker(&visit)?;
     balancing::cancel_drain(&visit.client(), &[id]).await?;
-    done(&visit, format!("Broker {id} is not draining any more. What has moved stays where it is"))
+    done(&visit, format!("Broker {id} is no longer draining. Completed reassignments are not reverted"))
 }
 
 /// The button that starts the `work`, which is `run` or `drain`, with the `parameter` of the plan that is shown.
@@ -76,14 +75,14 @@ fn order_card(visit: &Visit, report: &BalancingReport, (work, parameter): (&str,
         @if may_order(visit) {
             form.row method="post" action=(visit.link(&["balancing", work])) {
                 (hidden(parameter, visit.text(parameter)))
-                button.primary { "Start the " (work) }
+                button.primary { "Start " (work) }
                 a.button href=(visit.link(&["balancing"])) { "Cancel" }
             }
         } @else {
-            p.muted { "For this you need AlterConfigs on the cluster." }
+            p.muted { "This requires AlterConfigs permission on the cluster." }
         }
     };
-    card("What will happen", body)
+    card("Summary", body)
 }
 
 fn whole_plan(visit: &Visit, report: &BalancingReport) -> Markup {
@@ -99,5 +98,5 @@ fn factor(visit: &Visit) -> Result<Option<u16>, PageFailure> {
 }
 
 fn broker(visit: &Visit) -> Result<i32, PageFailure> {
-    visit.number("broker", "Broker")?.ok_or_else(|| PageFailure::invalid("No broker is named"))
+    visit.number("broker", "Broker")?.ok_or_else(|| PageFailure::invalid("The broker ID is missing"))
 }

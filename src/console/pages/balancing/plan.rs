@@ -28,7 +28,7 @@ pub(super) fn hindrances(report: &BalancingReport) -> Markup {
                 (banner(tone, &words::held(obstacle), html! { p { (name(&obstacle.text)) } }))
             }
             @if !report.pinned_topics.is_empty() {
-                (banner(Tone::Plain, "Topics that a user has reassigned stay as they are until the next run", html! {
+                (banner(Tone::Plain, "Manually reassigned topics are skipped until the next balancing run", html! {
                     p { (name(&report.pinned_topics.join(", "))) }
                 }))
             }
@@ -42,9 +42,9 @@ pub(super) fn figures(report: &BalancingReport) -> Markup {
         div {
             @if report.partitions_left > 0 {
                 div.stats {
-                    (stat("Partitions to change", grouped(report.partitions_left as u64), format!("{moving} moving")))
-                    (stat("To copy", byte_size(report.bytes_left), counted(report.replicas_left, "replica")))
-                    (stat("Takes at least", time_span(least_time_ms(report)), format!("at {throttle}/s for a broker")))
+                    (stat("Partitions to reassign", grouped(report.partitions_left as u64), format!("{moving} active")))
+                    (stat("Data to copy", byte_size(report.bytes_left), counted(report.replicas_left, "replica")))
+                    (stat("Minimum duration", time_span(least_time_ms(report)), format!("at {throttle}/s per broker")))
                 }
             }
         }
@@ -73,9 +73,9 @@ pub(super) fn brokers(report: &BalancingReport) -> Listing<'_, BrokerBalance> {
         })
         .number("Replicas", |broker| Some((broker.replicas, broker.planned_replicas)), change)
         .number("Leaders", |broker| Some((broker.leaders, broker.planned_leaders)), change)
-        .number("Stored", |broker| broker.log_bytes, byte_size)
+        .number("Size", |broker| broker.log_bytes, byte_size)
         .number(
-            "Disk",
+            "Disk usage",
             |broker| broker.disk_percent,
             |used| meter(f64::from(used) / 100.0, Tone::Plain, &format!("{used} %")),
         )
@@ -93,12 +93,12 @@ pub(super) fn moves(visit: &Visit, report: &BalancingReport) -> Markup {
     html! {
         div {
             @if !report.under_way.is_empty() {
-                (move_list(visit, "Moves under way", &report.under_way).column("Copied", copied).render(visit))
+                (move_list(visit, "Active reassignments", &report.under_way).column("Copied", copied).render(visit))
             }
         }
         div {
             @if !report.planned.is_empty() {
-                (move_list(visit, "Planned moves", &report.planned).tools(part).render(visit))
+                (move_list(visit, "Planned reassignments", &report.planned).tools(part).render(visit))
             }
         }
     }

@@ -35,24 +35,24 @@ fn verdict(visit: &Visit, report: &BalancingReport, is_idle: bool) -> Markup {
     let (has_work, has_obstacles) = (report.partitions_left > 0, !report.obstacles.is_empty());
     let (tone, sentence) = match BalancingOrders::of_report(report).sentence().filter(|_| !is_idle) {
         Some(orders) => (Tone::Plain, orders),
-        None if has_work && is_idle => (Tone::Plain, "The cluster is not balanced, and no run is under way".into()),
+        None if has_work && is_idle => (Tone::Plain, "The cluster is unbalanced, and no run is in progress".into()),
         None if has_work => (Tone::Plain, "The controller is balancing the cluster".into()),
-        None if has_obstacles => (Tone::Plain, "The cluster is as balanced as it can be".into()),
+        None if has_obstacles => (Tone::Plain, "The cluster is as balanced as possible".into()),
         None => (Tone::Good, "The cluster is balanced".into()),
     };
     let is_drained = |broker: &&BrokerBalance| broker.is_draining && broker.replicas == 0;
     let drained = Vec::from_iter(report.brokers.iter().filter(is_drained).map(|broker| broker.id));
     let details = html! {
-        p { @if is_idle && has_work { "This page shows what a run would do. " } (words::work_left(report)) "." }
+        p { @if is_idle && has_work { "This is a preview of a balancing run. " } (words::work_left(report)) "." }
         @if !drained.is_empty() {
-            p { (words::subject(&drained)) " empty, and can be removed:" }
+            p { (words::subject(&drained)) " empty and can be removed:" }
             (command(&format!("ottla drain {} --remove", words::id_list(&drained, " "))))
         }
         @if may_order(visit) && report.is_running_once {
-            form method="post" action=(visit.link(&["balancing", "run", "cancel"])) { button { "Cancel the run" } }
+            form method="post" action=(visit.link(&["balancing", "run", "cancel"])) { button { "Cancel run" } }
         } @else if may_order(visit) {
             @let preview = visit.link(&["balancing", "run"]);
-            div.row { a.button.primary[is_idle && has_work] href=(preview) { "Start a run…" } }
+            div.row { a.button.primary[is_idle && has_work] href=(preview) { "Start balancing run…" } }
         }
     };
     banner(tone, &format!("{sentence}."), details)
@@ -64,7 +64,7 @@ fn action(visit: &Visit, broker: &BrokerBalance) -> Markup {
             @if broker.is_draining {
                 form method="post" action=(visit.link(&["balancing", "drain", "cancel"])) {
                     (hidden("broker", &broker.id.to_string()))
-                    button.small { "Cancel the drain" }
+                    button.small { "Cancel drain" }
                 }
             } @else {
                 a.button.small href=(visit.link(&["balancing", "drain"]).with("broker", broker.id)) { "Drain…" }

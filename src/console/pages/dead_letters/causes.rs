@@ -33,25 +33,25 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
             (table(&visit, &found, may_redrive))
             @if may_redrive {
                 div.row {
-                    button.primary { "Preview the redrive" }
-                    span.muted { "Tick some causes, or none for all. The preview sends nothing." }
+                    button.primary { "Preview redrive" }
+                    span.muted { "Select the errors to retry, or none to retry all. The preview sends nothing." }
                 }
             }
         }
     };
     let summary = html! {
-        (counted(found.letters(), "letter"))
-        @if !plan.again && !found.is_memory_hidden { " waiting" }
+        (counted(found.letters(), "record"))
+        @if !plan.again && !found.is_memory_hidden { " pending" }
         @if !found.causes.is_empty() { ", with " (counted(found.causes.len(), "cause")) }
-        @if found.sent_before > 0 { "; " (grouped(found.sent_before)) " sent back before" }
+        @if found.sent_before > 0 { "; " (grouped(found.sent_before)) " already redriven" }
     };
     let actions = html! {
         @if plan.again {
-            a.button href=(causes_link(&visit, topic)) { "Only those that wait" }
+            a.button href=(causes_link(&visit, topic)) { "Show pending only" }
         } @else if found.sent_before > 0 {
-            a.button href=(causes_link(&visit, topic).with("again", true)) { "Include those sent back" }
+            a.button href=(causes_link(&visit, topic).with("again", true)) { "Include redriven records" }
         }
-        a.button href=(visit.link(&["topics", topic, "records"])) { "Browse the records" }
+        a.button href=(visit.link(&["topics", topic, "records"])) { "Browse messages" }
     };
     ConsolePage::new(MenuEntry::DEAD_LETTERS, topic).summary(summary).actions(actions).body(body).show()
 }
@@ -61,13 +61,13 @@ fn table(visit: &Visit, found: &LetterSurvey, may_redrive: bool) -> Markup {
     rows.sort_by_key(|(_, count)| Reverse(count.letters));
     let letters = visit.link(&["topics", visit.text("name"), "records"]);
     let nothing = match found.sent_before {
-        0 => empty("No dead letters", html! { p { "Records that a consumer gives up on will be listed here." } }),
-        _ => empty("No letter is waiting", html! { p { "All have been sent back. They stay until retention ends." } }),
+        0 => empty("No dead-letter records", html! { p { "Records that consumers fail to process appear here." } }),
+        _ => empty("No pending records", html! { p { "All records were redriven. They are kept until they expire." } }),
     };
     let error = |(cause, count): &(&LetterCause, &CauseCount)| {
         let (id, error) = (format!("{:x}", cause.id()), count.error.as_ref().unwrap_or(&cause.error));
         let text = if error.is_empty() {
-            html! { span.muted { "No error is named" } }
+            html! { span.muted { "No error message" } }
         } else {
             name(error)
         };
@@ -82,18 +82,18 @@ fn table(visit: &Visit, found: &LetterSurvey, may_redrive: bool) -> Markup {
     let source = |(cause, _): &(&LetterCause, &CauseCount)| {
         html! {
             @if cause.topic.is_empty() { span.muted { "unknown" } } @else { (name(&cause.topic)) }
-            @if !cause.reader.is_empty() { small { "given up by " (name(&cause.reader)) } }
+            @if !cause.reader.is_empty() { small { "failed in " (name(&cause.reader)) } }
         }
     };
     Listing::new("Causes", &rows)
         .column("Error", error)
         .column("Source", source)
         .sorted(|a, b| a.0.cmp(b.0))
-        .number("Letters", |(_, count)| Some(count.letters), grouped)
-        .number("Latest", |(_, count)| Some(count.last_ms), |ms| moment(ms, visit.now_ms()))
+        .number("Records", |(_, count)| Some(count.letters), grouped)
+        .number("Last seen", |(_, count)| Some(count.last_ms), |ms| moment(ms, visit.now_ms()))
         .column("", |(cause, _)| {
             let link = letters.clone().with("cause", format!("{:x}", cause.id()));
-            html! { a.button.small href=(link) { "Show letters" } }
+            html! { a.button.small href=(link) { "Show records" } }
         })
         .or_else(nothing)
         .render(visit)
@@ -102,14 +102,14 @@ fn table(visit: &Visit, found: &LetterSurvey, may_redrive: bool) -> Markup {
 fn notes(plan: &RedrivePlan, found: &LetterSurvey) -> Markup {
     html! {
         @if found.unread > 0 {
-            (banner(Tone::Warn, &format!("Not counted in time: {}", counted(found.unread, "more offset")), html! {
-                p { "They appear here when the letters before them have been sent back. ottla redrive reads them all." }
+            (banner(Tone::Warn, &format!("Timed out with {} left to count", counted(found.unread, "offset")), html! {
+                p { "They will appear after you redrive the earlier records. To read all of them, use ottla redrive." }
             }))
         }
-        @if found.others > 0 { p.muted { "Not listed: " (counted(found.others, "letter")) " of further causes." } }
+        @if found.others > 0 { p.muted { "Not shown: " (counted(found.others, "record")) " with other causes." } }
         @if found.is_memory_hidden {
             p.muted {
-                "Letters that were sent back are counted too, because you may not describe the group "
+                "The counts include redriven records, because you are not authorized to describe group "
                 (printable(&plan.memory)) "."
             }
         }

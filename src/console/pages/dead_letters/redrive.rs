@@ -47,24 +47,24 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
     let body = html! {
         (verdict(&plan, &report))
         @if unread > 0 {
-            (banner(Tone::Warn, &format!("The dry run has not reached {}", counted(unread, "offset")), html! {
-                p { "They are left for the next redrive." }
+            (banner(Tone::Warn, &format!("The dry run timed out with {} left", counted(unread, "offset")), html! {
+                p { "Run another redrive afterwards to cover the rest." }
             }))
         }
         (sources(&visit, &report))
         div.columns.ragged {
-            @if report.sent() > 0 { (card("Send them", confirmation(&visit, &plan, &report))) }
+            @if report.sent() > 0 { (card("Start redrive", confirmation(&visit, &plan, &report))) }
             (options(&visit))
         }
     };
-    page.summary(html! { "This is a dry run: nothing has been sent." }).body(body).show()
+    page.summary(html! { "This is a dry run. No records have been sent." }).body(body).show()
 }
 
 pub(super) async fn send(visit: Visit) -> PageOutcome {
     let (plan, scope) = requested(&visit).await?;
     let count = visit.number::<u64>("count", "Count")?.filter(|_| scope.offsets.is_some());
-    let count = count.ok_or_else(|| PageFailure::invalid("A redrive begins with its preview"))?;
-    let rate = visit.number::<std::num::NonZeroU32>("rate", "Letters a second")?.map(u32::from);
+    let count = count.ok_or_else(|| PageFailure::invalid("Preview the redrive before you start it"))?;
+    let rate = visit.number::<std::num::NonZeroU32>("rate", "Rate limit")?.map(u32::from);
     let (plan, (client, permit)) = (RedrivePlan { rate, records_max: Some(count), ..plan }, visit.reader()?);
     let (env, back, principal) = (client.env().clone(), causes_link(&visit, &plan.topic), visit.caller.name());
     let deadline = (!visit.wants_updates).then(|| env.now() + SILENT_TIME_MAX);
@@ -81,7 +81,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
         };
         let (report, ended) = Box::pin(run_as(&client, &plan, &scope, &mut watch)).await;
         let (topic, to, sent, refused) = (&plan.topic, &plan.to, report.sent(), report.refused());
-        tracing::info!(?principal, ?topic, ?to, sent, refused, error = ?ended.as_ref().err(), "dead letters redriven");
+        tracing::info!(?principal, ?topic, ?to, sent, refused, error = ?ended.as_ref().err(), "redrive ended");
         drop(permit);
         (report, ended)
     });
@@ -111,7 +111,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
     let last = stream::once(async move {
         let end = end.await;
         let (tone, sentence) = outcome(&end, count);
-        banner(tone, &sentence, html! { (reasons(&end.0)) p { a href=(back) { "Back to the letters" } } })
+        banner(tone, &sentence, html! { (reasons(&end.0)) p { a href=(back) { "Back to dead-letter topic" } } })
     });
     Ok(PageAnswer::Updates(news.chain(last).map(|shown| PageUpdate::replace("progress", shown)).boxed()))
 }
@@ -125,11 +125,11 @@ async fn requested(visit: &Visit) -> Result<(RedrivePlan, RedriveScope), PageFai
     // Without its right on the group, a run would fail only after it has sent letters.
     for (kind, noun, named) in [(ResourceType::Topic, "topic", topic), (ResourceType::Group, "group", &plan.memory)] {
         if !visit.caller.may(Operation::Read, kind, named) {
-            let why = format!("To redrive, {} needs Read on {noun} {named}", visit.caller.name());
+            let why = format!("To redrive, {} needs Read permission on {noun} {named}", visit.caller.name());
             return Err(PageFailure::new(403, why));
         }
     }
-    let damaged = || PageFailure::invalid("The choice of letters is damaged");
+    let damaged = || PageFailure::invalid("The record selection is invalid");
     let fields = visit.form.as_deref().unwrap_or(&visit.query);
     let causes = fields.all("cause").map(|id| u64::from_str_radix(id, 16).map_err(|_| damaged()));
     let offsets = Some(visit.text("offsets")).filter(|text| !text.is_empty());
@@ -152,12 +152,14 @@ fn choice(visit: &Visit) -> Markup {
 }
 
 fn verdict(plan: &RedrivePlan, report: &RedriveReport) -> Markup {
-    let place = plan.to.as_ref().map_or("back to where they come from".to_owned(), |to| format!("to {to}"));
+    let place = plan.to.as_ref().map_or("back to the source topic".to_owned(), |to| format!("to {to}"));
     let sentence = match (report.sent(), report.refused()) {
-        (0, 0) => "There is nothing to send: these letters have been sent back, or are gone".to_owned(),
-        (0, refused) => format!("{} cannot be sent", counted(refused, "letter")),
-        (sent, 0) => format!("{} would go {place}", counted(sent, "letter")),
-        (sent, refused) => format!("{} would go {place}, and {} cannot", counted(sent, "letter"), grouped(refused)),
+        (0, 0) => "Nothing to send: these records were already redriven or have been deleted".to_owned(),
+        (0, refused) => format!("{} cannot be sent", counted(refused, "record")),
+        (sent, 0) => format!("{} would be sent {place}", counted(sent, "record")),
+        (sent, refused) => {
+            format!("{} would be sent {place}; {} cannot be sent", counted(sent, "record"), grouped(refused))
+        }
     };
     banner(if report.refused() > 0 { Tone::Warn } else { Tone::Plain }, &sentence, reasons(report))
 }
@@ -165,13 +167,13 @@ fn verdict(plan: &RedrivePlan, report: &RedriveReport) -> Markup {
 fn reasons(report: &RedriveReport) -> Markup {
     html! {
         @for (why, count) in report.reasons().iter().take(REASONS_SHOWN_MAX) {
-            p { (counted(*count, "letter")) ": " (name(&in_form_terms(why))) }
+            p { (counted(*count, "record")) ": " (name(&in_form_terms(why))) }
         }
     }
 }
 
 fn in_form_terms(why: &str) -> String {
-    why.replace("--to can name", "you can choose").replace("with --from", "in the field Only from topic:")
+    why.replace("--to can name", "you can choose").replace("with --from", "in the Source topic field:")
 }
 
 fn sources(visit: &Visit, report: &RedriveReport) -> Markup {
@@ -180,7 +182,7 @@ fn sources(visit: &Visit, report: &RedriveReport) -> Markup {
         .column("Source", |(topic, _)| name(topic))
         .number("To send", |(_, counts)| Some(counts.sent), grouped)
         .number("Cannot be sent", |(_, counts)| Some(counts.refused), grouped)
-        .number("Not chosen", |(_, counts)| Some(counts.left_out), grouped);
+        .number("Not selected", |(_, counts)| Some(counts.left_out), grouped);
     html! { @if !rows.is_empty() { (table.render(visit)) } }
 }
 
@@ -189,20 +191,20 @@ fn options(visit: &Visit) -> Markup {
         form.stack {
             (choice(visit))
             @if !visit.text("offsets").is_empty() { (hidden("offsets", visit.text("offsets"))) }
-            (field(visit, "from", "Only from topic").placeholder("All topics").text())
-            (field(visit, "to", "Send to").placeholder("The topic that each comes from").text())
-            (field(visit, "again", "Also send letters that were sent back before").checkbox())
-            div.row { button { "Preview again" } }
+            (field(visit, "from", "Source topic").placeholder("All topics").text())
+            (field(visit, "to", "Destination topic").placeholder("Each record's source topic").text())
+            (field(visit, "again", "Include records that were already redriven").checkbox())
+            div.row { button { "Update preview" } }
         }
     };
-    card("Change the plan", form)
+    card("Options", form)
 }
 
 fn confirmation(visit: &Visit, plan: &RedrivePlan, report: &RedriveReport) -> Markup {
     let sources = report.topics().iter().filter(|(_, counts)| counts.sent > 0);
     let mut targets = sources.map(|(source, _)| plan.to.as_ref().unwrap_or(source));
     if let Some(denied) = targets.find(|topic| !visit.caller.may_see(Operation::Write, ResourceType::Topic, topic)) {
-        return html! { p { "To send these letters, you need Write on topic " (name(denied)) "." } };
+        return html! { p { "To send these records, you need Write permission on topic " (name(denied)) "." } };
     }
     let offsets =
         report.reached().iter().map(|(partition, range)| format!("{partition}.{}.{}", range.start, range.end));
@@ -211,26 +213,27 @@ fn confirmation(visit: &Visit, plan: &RedrivePlan, report: &RedriveReport) -> Ma
             (choice(visit))
             (hidden("from", visit.text("from"))) (hidden("to", visit.text("to"))) (hidden("again", visit.text("again")))
             (hidden("offsets", &offsets.collect::<Vec<_>>().join(","))) (hidden("count", &report.sent().to_string()))
-            (field(visit, "rate", "Letters a second").initial("100").hint("Empty: as fast as possible.").number())
+            (field(visit, "rate", "Rate limit").initial("100")
+                .hint("Records per second. Leave empty for no limit.").number())
             p.muted {
-                "The letters stay in their topic. The group " (name(&plan.memory)) " remembers which were sent."
+                "The records stay in the dead-letter topic. Group " (name(&plan.memory)) " tracks which were sent."
             }
             div.row {
-                button.primary { "Send " (counted(report.sent(), "letter")) }
+                button.primary { "Send " (counted(report.sent(), "record")) }
                 button type="button" data-stop { "Stop" }
             }
             div #progress {}
-            p.once-stopped { "Stopped. A few more may have gone, and all that were sent are remembered." }
-            p.once-broken { "The run has ended early. Load this page again to see what is left." }
+            p.once-stopped { "Stopped. A few more records may have been sent. Progress is saved." }
+            p.once-broken { "The redrive was interrupted. Reload the page to see the remaining records." }
         }
     }
 }
 
 fn outcome((report, ended): &RedriveEnd, count: u64) -> (Tone, String) {
-    let sent = format!("{} of {} sent", grouped(report.sent()), counted(count, "letter"));
+    let sent = format!("{} of {} sent", grouped(report.sent()), counted(count, "record"));
     match ended {
-        Err(why) => (Tone::Bad, format!("{sent}. The run has ended early: {why}")),
-        Ok(()) if report.sent() < count => (Tone::Warn, format!("{sent}. A new preview shows what is left")),
+        Err(why) => (Tone::Bad, format!("{sent}. The redrive failed: {why}")),
+        Ok(()) if report.sent() < count => (Tone::Warn, format!("{sent}. Preview again to see the remaining records")),
         Ok(()) => (Tone::Good, sent),
     }
 }

@@ -38,14 +38,14 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         .searched(|row| row.name.clone())
         .column("Topic", |row| html! { a href=(causes_link(&visit, &row.name)) { (name(&row.name)) } })
         .sorted(|a, b| a.name.cmp(&b.name))
-        .column("Found by", |row| found_by(&visit, &row.groups))
+        .column("Detected by", |row| found_by(&visit, &row.groups))
         .number("Offsets", |row| row.offsets, grouped)
         .or_else(empty(
             "No dead-letter topics",
             html! {
                 p {
-                    "A topic is listed here if a share group names it in " code { "errors.deadletterqueue.topic.name" }
-                    ", or if its name has dlq, dlt or dead-letter in it, as is usual with Connect, Streams and Spring."
+                    "A topic is listed here if it is a share group's " code { "errors.deadletterqueue.topic.name" }
+                    ", or if its name contains dlq, dlt or dead-letter, as is common with Connect, Streams and Spring."
                 }
             },
         ))
@@ -56,21 +56,21 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         }
     };
     let filled = rows.iter().filter(|row| row.offsets != Some(0)).count();
-    ConsolePage::new(MenuEntry::DEAD_LETTERS, "Dead letters")
-        .summary(html! { @if !rows.is_empty() { (counted(rows.len(), "topic")) ", " (filled) " with letters" } })
+    ConsolePage::new(MenuEntry::DEAD_LETTERS, "Dead-letter topics")
+        .summary(html! { @if !rows.is_empty() { (counted(rows.len(), "topic")) ", " (filled) " with records" } })
         .body(html! {
             @if let Some(why) = failure {
-                (banner(Tone::Warn, "The topics that share groups name may be missing", html! { p { (name(&why)) } }))
+                (banner(Tone::Warn, "Dead-letter topics of share groups may be missing", html! { p { (name(&why)) } }))
             }
             (table)
-            (card("Dead letters in another topic", other))
+            (card("Open another topic", other))
         })
         .show()
 }
 
 fn found_by(visit: &Visit, groups: &[String]) -> Markup {
     html! {
-        @if groups.is_empty() { span.muted { "its name" } } @else { span.muted { "share group " } }
+        @if groups.is_empty() { span.muted { "topic name" } } @else { span.muted { "share group " } }
         @for group in groups.iter().take(GROUPS_SHOWN_MAX) { a href=(visit.group_link(group)) { (name(group)) } " " }
         @if groups.len() > GROUPS_SHOWN_MAX { span.muted { "and " (groups.len() - GROUPS_SHOWN_MAX) " more" } }
     }

@@ -25,7 +25,7 @@ pub(super) fn action_page(visit: &Visit, title: &str) -> ConsolePage {
 
 pub(super) async fn named_report(visit: &Visit) -> Result<GroupReport, PageFailure> {
     let id = group_id(visit);
-    GroupReport::of(&visit.client(), id).await?.ok_or_else(|| PageFailure::not_found(format!("There is no group {id}")))
+    GroupReport::of(&visit.client(), id).await?.ok_or_else(|| PageFailure::not_found(format!("Group {id} not found")))
 }
 
 pub(super) fn state_badge(state: &str) -> Markup {

@@ -21,8 +21,8 @@ pub(super) async fn apply(visit: Visit) -> PageOutcome {
     };
     match (done, topic) {
         (Err(why), _) => page(&visit).await?.failed(&why.into()).show(),
-        (Ok(()), "") => PageAnswer::done(visit.link(&["groups"]), format!("The group {id} was deleted")),
-        (Ok(()), _) => PageAnswer::done(visit.group_link(id), format!("The group's offsets in {topic} were deleted")),
+        (Ok(()), "") => PageAnswer::done(visit.link(&["groups"]), format!("Deleted group {id}")),
+        (Ok(()), _) => PageAnswer::done(visit.group_link(id), format!("Deleted offsets for topic {topic}")),
     }
 }
 
@@ -40,17 +40,17 @@ async fn page(visit: &Visit) -> Result<ConsolePage, PageFailure> {
     let (mut report, topic) = (named_report(visit).await?, visit.text("topic"));
     report.partitions.retain(|it| it.committed.is_some() && (topic.is_empty() || it.topic == topic));
     if !topic.is_empty() && report.partitions.is_empty() {
-        return Err(PageFailure::not_found(format!("The group has no offsets in the topic {topic}")));
+        return Err(PageFailure::not_found(format!("The group has no committed offsets for topic {topic}")));
     }
     let (id, members) = (group_id(visit), report.overview.members);
     let (title, is_busy) = if topic.is_empty() { ("Delete group", members > 0) } else { ("Delete offsets", false) };
     let may_delete = visit.caller.may_see(Operation::Delete, ResourceType::Group, id);
     let count = counted(report.partitions.len() + report.partitions_left_out, "partition");
     let effect = match topic {
-        "" => format!("The group will be deleted, with its offsets in {count}"),
-        _ => format!("The group will lose its offsets in {count} of {topic}"),
+        "" => format!("This deletes the group and its committed offsets for {count}"),
+        _ => format!("This deletes the group's committed offsets for {count} of {topic}"),
     };
-    let after = "This cannot be undone. A consumer that comes later begins where its auto.offset.reset says.";
+    let after = "This cannot be undone. Consumers that join later start according to auto.offset.reset.";
     let body = html! {
         @if is_busy {
             @let busy = GroupChangeError::HasMembers { state: String::new(), members };
@@ -60,7 +60,7 @@ async fn page(visit: &Visit) -> Result<ConsolePage, PageFailure> {
         }
         @if !report.partitions.is_empty() { (topics(visit, &report, may_delete && topic.is_empty())) }
         @if !may_delete {
-            p.muted { "For this you need Delete on the group." }
+            p.muted { "This requires Delete permission on the group." }
         } @else if !is_busy {
             form.row method="post" action=(action_link(visit, "delete").with("topic", topic)) {
                 button.primary.danger { (title) }

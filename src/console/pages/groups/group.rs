@@ -56,8 +56,8 @@ fn figures(GroupOverview { lag, members, recent_rebalances, .. }: &GroupOverview
     html! {
         div.stats {
             (stat("Lag", shown(lag.offsets.map(grouped)), html! { "offsets" @if !trend.is_empty() { ", " (trend) } }))
-            (stat("Behind by", shown(lag.time_ms.map(time_span)), "age of the oldest unread record"))
-            @let limit = if lag.deletion_ms.is_some() { setting } else { "no deletion is known to be due" };
+            (stat("Time lag", shown(lag.time_ms.map(time_span)), "age of the oldest unread record"))
+            @let limit = if lag.deletion_ms.is_some() { setting } else { "no known data at risk" };
             (stat("Unread records expire in", shown(lag.deletion_ms.map(time_span)), limit))
             (stat("Members", grouped(*members as u64), counted(*recent_rebalances, "rebalance") + " in the last hour"))
         }
@@ -65,7 +65,7 @@ fn figures(GroupOverview { lag, members, recent_rebalances, .. }: &GroupOverview
 }
 
 fn partitions(visit: &Visit, report: &GroupReport) -> Markup {
-    let offset = if report.overview.group_type == "share" { "Start offset" } else { "Committed" };
+    let offset = if report.overview.group_type == "share" { "Start offset" } else { "Committed offset" };
     let left_out = html! {
         @if report.partitions_left_out > 0 {
             span.muted { "Not shown: " (counted(report.partitions_left_out, "partition")) }
@@ -76,14 +76,17 @@ fn partitions(visit: &Visit, report: &GroupReport) -> Markup {
         .column("Topic", |it| html! { a href=(visit.topic_link(&it.topic)) { (name(&it.topic)) } })
         .sorted(|a, b| a.topic.cmp(&b.topic))
         .number("Partition", |it| Some(it.partition), |index| index)
-        .column("Reader", |it| report.readers_of(it).map_or_else(none, |readers| name(&readers)))
+        .column("Consumer", |it| report.readers_of(it).map_or_else(none, |readers| name(&readers)))
         .number(offset, |it| it.committed, grouped)
-        .number("End", |it| it.end, grouped)
+        .number("End offset", |it| it.end, grouped)
         .number("Lag", |it| it.lag.offsets, grouped)
-        .number("Behind by", |it| it.lag.time_ms, time_span)
+        .number("Time lag", |it| it.lag.time_ms, time_span)
         .column("Trend", |it| trend_badge(&it.lag))
         .tools(left_out)
-        .or_else(empty("No partitions", html! { p { "They appear when a member gets one, or commits an offset." } }))
+        .or_else(empty(
+            "No partitions",
+            html! { p { "Partitions appear once they are assigned or have a committed offset." } },
+        ))
         .render(visit)
 }
 
@@ -102,27 +105,27 @@ fn members(visit: &Visit, report: &GroupReport) -> Markup {
             assignment => html! { span.prose { (name(assignment)) } },
         })
         .number("Partitions", |member| Some(member.partition_count as u64), grouped)
-        .or_else(empty("No members", html! { p { "A client joins with this group's id as its group.id." } }))
+        .or_else(empty("No members", html! { p { "To join, a client sets group.id to the name of this group." } }))
         .render(visit)
 }
 
 fn rebalances(visit: &Visit, report: &GroupReport) -> Markup {
     let now_ms = visit.now_ms();
     let since = match report.counted_since_ms {
-        Some(since_ms) => html! { "The coordinator began to count " (moment(since_ms, now_ms)) "." },
-        None => html! { "The coordinator runs an older release, which does not keep them." },
+        Some(since_ms) => html! { "The coordinator started tracking rebalances " (moment(since_ms, now_ms)) "." },
+        None => html! { "The coordinator runs an earlier version that does not track rebalances." },
     };
     Listing::titled("Rebalances", &report.rebalances)
-        .column("When", |rebalance| moment(rebalance.at_ms, now_ms))
-        .column("Why", cause)
+        .column("Time", |rebalance| moment(rebalance.at_ms, now_ms))
+        .column("Reason", cause)
         .tools(html! { @if !report.rebalances.is_empty() { small { (since) } } })
-        .or_else(empty("No rebalance is known", html! { p { (since) } }))
+        .or_else(empty("No rebalances recorded", html! { p { (since) } }))
         .render(visit)
 }
 
 fn cause(rebalance: &Rebalance) -> Markup {
     html! {
-        span.prose { @if rebalance.is_fault { (badge(Tone::Warn, "fault")) " " } (name(&rebalance.sentence)) }
+        span.prose { @if rebalance.is_fault { (badge(Tone::Warn, "failure")) " " } (name(&rebalance.sentence)) }
         small.prose { (name(&rebalance_details(rebalance).join(" "))) }
     }
 }

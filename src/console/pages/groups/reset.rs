@@ -16,12 +16,12 @@ use ottla_tools::groups::{
 
 const TITLE: &str = "Reset offsets";
 const TARGETS: [(&str, &str); 6] = [
-    ("earliest", "The earliest offset"),
-    ("latest", "The latest offset"),
-    ("time", "A time"),
-    ("offset", "An offset"),
-    ("shift", "So many offsets ahead or back"),
-    ("group", "The offsets of another group"),
+    ("earliest", "Earliest"),
+    ("latest", "Latest"),
+    ("time", "Timestamp"),
+    ("offset", "Specific offset"),
+    ("shift", "Shift by"),
+    ("group", "Another group's offsets"),
 ];
 
 pub(super) async fn preview(visit: Visit) -> PageOutcome {
@@ -44,18 +44,19 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
 
 pub(super) async fn apply(visit: Visit) -> PageOutcome {
     let changes: Option<Vec<_>> = visit.text("plan").split(' ').map(read_move).collect();
-    let changes = changes.ok_or_else(|| PageFailure::invalid("The form has no offsets of a preview"))?;
+    let changes =
+        changes.ok_or_else(|| PageFailure::invalid("The form contains no valid offsets. Preview the reset first"))?;
     let (id, report) = (group_id(&visit), named_report(&visit).await?);
     if let Err(why) = apply_reset(&visit.client(), id, &changes).await {
         return action_page(&visit, TITLE).body(form(&visit, &report)).failed(&why.into()).show();
     }
-    PageAnswer::done(visit.group_link(id), format!("The offsets of {} were reset", counted(changes.len(), "partition")))
+    PageAnswer::done(visit.group_link(id), format!("Reset offsets for {}", counted(changes.len(), "partition")))
 }
 
 async fn planned(visit: &Visit) -> Result<ResetPlan, PageFailure> {
     let chosen = match (visit.text("topic"), visit.text("partitions")) {
         ("", "") => None,
-        ("", _) => return Err(PageFailure::invalid("Partitions: choose their topic too")),
+        ("", _) => return Err(PageFailure::invalid("Partitions: select a topic first")),
         (topic, "") => Some(TopicChoice { topic: topic.to_owned(), partitions: None }),
         (topic, partitions) => {
             let choice = format!("{topic}:{partitions}").parse();
@@ -69,25 +70,25 @@ fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
     let (value, expected) = (visit.text("value"), |what: &str| PageFailure::invalid(format!("Value: expected {what}")));
     match visit.text("to") {
         // A value beside these would be ignored, and the person may have meant it.
-        "earliest" | "latest" if !value.is_empty() => Err(expected("nothing for the earliest or the latest offset")),
+        "earliest" | "latest" if !value.is_empty() => Err(expected("no value when resetting to Earliest or Latest")),
         "earliest" => Ok(ResetTarget::Earliest),
         "latest" => Ok(ResetTarget::Latest),
         "time" => match ResetTarget::position(value, visit.now_ms()) {
             Ok(time @ ResetTarget::Time(_)) => Ok(time),
-            _ => Err(expected("a time with its zone such as 2026-02-05T19:00:00Z, or a span before now such as -2h")),
+            _ => Err(expected("a timestamp with a time zone (2026-02-05T19:00:00Z) or a relative time (-2h)")),
         },
         "offset" => value.parse().ok().filter(|it| *it >= 0).map(ResetTarget::Offset).ok_or(expected("an offset")),
-        "shift" => value.parse().map(ResetTarget::Shift).map_err(|_| expected("a number such as 1 or -100")),
-        "group" if value.is_empty() => Err(expected("the id of a group")),
+        "shift" => value.parse().map(ResetTarget::Shift).map_err(|_| expected("a number, such as 1 or -100")),
+        "group" if value.is_empty() => Err(expected("a group ID")),
         "group" => Ok(ResetTarget::Group(value.to_owned())),
-        _ => Err(PageFailure::invalid("Reset to: choose one of the list")),
+        _ => Err(PageFailure::invalid("Reset to: select an option from the list")),
     }
 }
 
 fn form(visit: &Visit, report: &GroupReport) -> Markup {
     let (topics, topic) = (report.topics(), field(visit, "topic", "Topic"));
-    let options = [("", "All topics of the group")].into_iter().chain(topics.iter().map(|topic| (*topic, *topic)));
-    let hint = "Such as -2h, 2026-02-05T19:00:00Z or -100";
+    let options = [("", "All of the group's topics")].into_iter().chain(topics.iter().map(|topic| (*topic, *topic)));
+    let hint = "For example: -2h, 2026-02-05T19:00:00Z or -100";
     let body = html! {
         form.stack action=(visit.link(&["groups", "reset"])) {
             (hidden("id", group_id(visit)))
@@ -97,12 +98,12 @@ fn form(visit: &Visit, report: &GroupReport) -> Markup {
             }
             div.row {
                 (if topics.is_empty() { topic.required().text() } else { topic.select(options) })
-                (field(visit, "partitions", "Partitions").placeholder("All").hint("Such as 0,3").text())
+                (field(visit, "partitions", "Partitions").placeholder("All").hint("For example: 0,3").text())
             }
             div.row { button.primary[visit.text("to").is_empty()] { "Preview" } }
         }
     };
-    card("Where the group reads next", body)
+    card("New offsets", body)
 }
 
 fn shown(visit: &Visit, plan: &ResetPlan) -> Markup {
@@ -110,22 +111,22 @@ fn shown(visit: &Visit, plan: &ResetPlan) -> Markup {
     let table = Listing::titled("Preview", &plan.partitions)
         .column("Topic", |planned| name(&planned.change.topic))
         .number("Partition", |planned| Some(planned.change.partition), |index| index)
-        .number("Now", |planned| planned.change.from, grouped)
+        .number("Current offset", |planned| planned.change.from, grouped)
         .number(
-            "New",
+            "New offset",
             |planned| Some((planned.change.to, planned.note())),
             |(to, note)| {
                 html! { strong { (grouped(to)) } @if !note.is_empty() { small { (note) } } }
             },
         )
         .number("Change", |planned| planned.shift(), signed)
-        .number("Lag afterwards", |planned| Some(planned.lag()), grouped);
+        .number("New lag", |planned| Some(planned.lag()), grouped);
     let moves: Vec<_> = plan.partitions.iter().map(|planned| written(&planned.change)).collect();
     // The fields of the form go along, so that a failure shows them again.
     let fields = ["to", "value", "topic", "partitions"].into_iter();
     let action = fields.fold(action_link(visit, "reset"), |link, field| link.with(field, visit.text(field)));
     html! {
-        (banner(Tone::Plain, &plan.effect(), html! { p { "Nothing has changed yet." } }))
+        (banner(Tone::Plain, &plan.effect(), html! { p { "No changes have been made yet." } }))
         (table.render(visit))
         @if visit.caller.may_see(Operation::Read, ResourceType::Group, &plan.group) {
             form.row method="post" action=(action) {
@@ -134,7 +135,7 @@ fn shown(visit: &Visit, plan: &ResetPlan) -> Markup {
                 a.button href=(visit.group_link(&plan.group)) { "Cancel" }
             }
         } @else {
-            p.muted { "To reset these offsets, you need Read on the group." }
+            p.muted { "To reset these offsets, you need Read permission on the group." }
         }
     }
 }

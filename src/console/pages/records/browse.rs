@@ -77,7 +77,7 @@ fn pager(visit: &Visit, selection: &RecordSelection, shown: &OffsetRanges, order
     let newer = ("Newer", link("after", |range| range.end, Offset::gt));
     let (first, sides): (_, [(&str, Option<Link>); 2]) = match order {
         ScanOrder::NewestFirst => ("Newest", [newer, older]),
-        ScanOrder::OldestFirst => ("First", [older, newer]),
+        ScanOrder::OldestFirst => ("Oldest", [older, newer]),
     };
     html! {
         @if sides[0].1.is_some() { a.button.small.quiet href=(chosen_link(visit, &[])) { (first) } }
@@ -101,14 +101,14 @@ fn nothing(visit: &Visit, selection: &RecordSelection) -> Markup {
     let line = format!("echo hello | ottla produce {}", shell_word(&visit.parameters[0]));
     let why = |title, why| empty(title, html! { p { (why) } });
     if !selection.failures.is_empty() || selection.unstable > 0 && offset_count(&selection.stored) == 0 {
-        why("No records to show", "The note above says what is missing.")
+        why("No records to show", "See the notice above for details.")
     } else if offset_count(&selection.ranges) > 0 {
-        why("No records here", "These offsets are markers, belong to aborted transactions, or were compacted.")
+        why("No records here", "These offsets are transaction markers, aborted records or compacted records.")
     } else if offset_count(&selection.stored) > 0 {
-        why("No records in this range", "Choose another offset or time, or clear the form.")
+        why("No records in this range", "Try a different offset or time, or clear the filters.")
     } else if selection.stored.values().any(|range| range.end > 0) {
-        why("No records are left", "Retention or a request has deleted all that were here.")
+        why("No records remain", "All records have expired or were deleted.")
     } else {
-        empty("No records yet", html! { p { "Produce one on this page, or from a shell:" } (command(&line)) })
+        empty("No records yet", html! { p { "Produce one here, or from the command line:" } (command(&line)) })
     }
 }

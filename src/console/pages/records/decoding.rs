@@ -88,7 +88,9 @@ impl PartDecoder {
         let mut json = String::new();
         match schema.map(|schema| (worker.decode(&schema, &framed, &mut json), schema)) {
             Ok((Ok(()), schema)) => Some(DecodedPart { bytes: json.into(), schema: Some(schema), failure: None }),
-            Ok((Err(why), schema)) => plain(Some(format!("it does not fit schema {}: {:.500}", schema.id, why.0))),
+            Ok((Err(why), schema)) => {
+                plain(Some(format!("the data does not match schema {}: {:.500}", schema.id, why.0)))
+            }
             Err(why) => plain((is_meant || why.status != 404).then_some(why.message)),
         }
     }

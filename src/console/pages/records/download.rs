@@ -70,7 +70,7 @@ pub(super) async fn lines(visit: Visit) -> PageOutcome {
 
 pub(super) async fn bytes(visit: Visit) -> PageOutcome {
     let part = KeyOrValue::BOTH.into_iter().find(|part| part.name() == visit.parameters[3]);
-    let part = part.ok_or_else(|| PageFailure::not_found("A record has a key and a value"))?;
+    let part = part.ok_or_else(|| PageFailure::not_found("The URL must end in /key or /value"))?;
     let (_, permit) = visit.reader()?;
     let (record, content, _) = requested_record(&visit, &visit.parameters[1], &visit.parameters[2]).await?;
     let bytes = stored_part(&content, part).cloned();
@@ -115,7 +115,7 @@ impl RangeDownload {
         if let Some(why) = scan.failures.pop() {
             return Err(PageFailure::new(503, why));
         } else if scan.deleted > 0 {
-            return Err(PageFailure::new(409, "Some of the records were deleted while they were read"));
+            return Err(PageFailure::new(409, "Some records were deleted during the download"));
         }
         let lines = lines.into_iter().collect::<Result<Vec<_>, _>>()?;
         Ok(Some(lines.concat().into()))

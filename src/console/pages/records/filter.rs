@@ -24,7 +24,7 @@ pub(super) const TESTS: [(&str, &str); 7] = [
     ("regex", "matches regex"),
     ("lt", "is less than"),
     ("le", "is at most"),
-    ("gt", "is more than"),
+    ("gt", "is greater than"),
     ("ge", "is at least"),
 ];
 
@@ -86,10 +86,10 @@ impl RecordFilter {
     pub(super) fn parse<'a>(given: impl Fn(&str) -> &'a str) -> Result<Option<RecordFilter>, String> {
         let [text, name, cause] = ["q", "name", "cause"].map(&given);
         if text.len().max(name.len()) > TEXT_BYTES_MAX {
-            return Err(format!("Search: a text or a name may have {TEXT_BYTES_MAX} bytes at most"));
+            return Err(format!("Search: the text and the name are each limited to {TEXT_BYTES_MAX} bytes"));
         }
         let cause = (!cause.is_empty()).then(|| u64::from_str_radix(cause, 16));
-        let cause = cause.transpose().map_err(|_| "The link to a cause of dead letters is damaged")?;
+        let cause = cause.transpose().map_err(|_| "The URL has an invalid 'cause' parameter")?;
         let is_asked = !text.is_empty() || matches!(given("in"), "header" | "json") && !name.is_empty();
         let condition = match is_asked {
             true => Some((FilterPlace::parse(given("in"), name)?, FilterTest::parse(given("match"), text)?)),
@@ -149,10 +149,10 @@ impl FilterPlace {
             "header" => Ok(FilterPlace::Header(name.to_owned())),
             "json" => {
                 let path = name.strip_prefix('/').filter(|path| path.split('/').count() <= POINTER_DEPTH_MAX);
-                let path = path.ok_or("Name: a JSON field is named by a pointer, such as /customer/id or /items/0")?;
+                let path = path.ok_or("Name: expected a JSON pointer, such as /customer/id or /items/0")?;
                 Ok(FilterPlace::Field(path.split('/').map(|key| key.replace("~1", "/").replace("~0", "~")).collect()))
             }
-            _ => Err("Look in: choose one of the list".into()),
+            _ => Err("Search in: select an option from the list".into()),
         }
     }
 }
@@ -166,9 +166,9 @@ impl FilterTest {
                 Ok(compiled) => Ok(FilterTest::Finds(compiled)),
                 Err(regex::Error::Syntax(why)) => {
                     let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                    Err(format!("Search: this is no regular expression: {why}"))
+                    Err(format!("Search: invalid regular expression: {why}"))
                 }
-                Err(_) => Err("Search: this expression is too large. Try fewer repetitions, or [0-9] for \\d".into()),
+                Err(_) => Err("Search: the regex is too large. Use fewer repetitions, or [0-9] instead of \\d".into()),
             }
         };
         let compares = |results| Ok(FilterTest::Compares(text.to_owned(), results));
@@ -180,7 +180,7 @@ impl FilterTest {
             "le" => compares([Less, Equal]),
             "gt" => compares([Greater, Greater]),
             "ge" => compares([Greater, Equal]),
-            _ => Err("Test: choose one of the list".into()),
+            _ => Err("Operator: select an option from the list".into()),
         }
     }
 
@@ -278,11 +278,11 @@ mod tests {
         for (fields, expected) in [
             (["json", "id", "", "1"], "Name: "),
             (["json", &"/a".repeat(33), "", "1"], "Name: "),
-            (["", "", "regex", "(a"], "Search: this is no regular expression: unclosed group"),
+            (["", "", "regex", "(a"], "Search: invalid regular expression: unclosed group"),
             (["", "", "regex", r"(a)\1"], "backreferences"),
             (["", "", "regex", "((a{100}){100}){100}"], "too large"),
             (["", "", "", &"a".repeat(1025)], "1024 bytes"),
-            (["script", "", "", "1"], "Look in: "),
+            (["script", "", "", "1"], "Search in: "),
         ] {
             let why = parse(fields).unwrap_err();
             assert!(why.contains(expected), "{why}");

@@ -64,12 +64,12 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
             header {
                 span.while-running { (badge(Tone::Good, "Live")) }
                 span.once-stopped { (badge(Tone::Plain, "Stopped")) }
-                span.once-broken { (badge(Tone::Bad, "The connection has broken")) }
+                span.once-broken { (badge(Tone::Bad, "Connection lost")) }
                 span #progress .muted { (view.tally()) }
-                noscript { "Without JavaScript this page shows new records only when it is loaded again." }
+                noscript { "JavaScript is disabled. Reload the page to see new records." }
                 div.tools {
                     button.small type="button" data-stop { "Stop" }
-                    a.button.small.unless-running href=(visit.here()) { "Follow again" }
+                    a.button.small.unless-running href=(visit.here()) { "Restart" }
                 }
             }
             (record_table(&visit, &rows, Some(ROWS_MAX)))
@@ -93,8 +93,8 @@ impl LiveView {
                     (record_rows(&self.visit, &rows))
                     @if skipped > 0 {
                         tr.skipped { td colspan="6" {
-                            (counted(skipped, "offset")) " skipped, because records come too fast. "
-                            a href=(selection.between(chosen_link(&self.visit, &[]), &left)) { "Show them" }
+                            (counted(skipped, "offset")) " skipped because records are arriving too fast. "
+                            a href=(selection.between(chosen_link(&self.visit, &[]), &left)) { "Show skipped" }
                         } }
                     }
                 };
@@ -107,8 +107,7 @@ impl LiveView {
         }
         updates.extend((self.gaps.0 != gaps_before.0).then(|| PageUpdate::replace("gaps", self.gaps.clone())));
         // This one goes out at every look, so that a browser which has left is noticed.
-        updates
-            .push(PageUpdate::replace("progress", html! { (self.tally()) @if !goes_on { " Following has ended." } }));
+        updates.push(PageUpdate::replace("progress", html! { (self.tally()) @if !goes_on { " Live tail ended." } }));
         (updates, goes_on)
     }
 
@@ -137,7 +136,7 @@ impl LiveView {
         html! {
             @if self.shown == 0 { "No new records" } @else { (counted(self.shown, "new record")) }
             @if !partition.is_empty() { " in partition " (name(partition)) }
-            @if self.filter.is_some() { " for the search " (name(text)) }
+            @if self.filter.is_some() { " matching " (name(text)) }
             @if self.skipped > 0 { ", " (grouped(self.skipped)) " skipped" }
             "."
         }

@@ -52,9 +52,9 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
             let client = visit.client();
             let is_visible = may_read && client.ends(topic, partition).await.is_ok_and(|(_, end)| offset < end);
             let to = if is_visible { record_link(&visit, topic, partition, offset) } else { visit.here() };
-            PageAnswer::done(to, format!("The record is stored at offset {offset} of partition {partition}"))
+            PageAnswer::done(to, format!("Record produced to partition {partition} at offset {offset}"))
         }
-        Ok(_) => PageAnswer::done(visit.here(), "The record is stored"),
+        Ok(_) => PageAnswer::done(visit.here(), "Record produced"),
         Err(failure) => form(&visit, count, None).await.failed(&failure).show(),
     }
 }
@@ -64,16 +64,17 @@ fn demand_write(visit: &Visit) -> Result<(), PageFailure> {
     let topic = &*visit.parameters[0];
     match visit.caller.may(Operation::Write, ResourceType::Topic, topic) {
         true => Ok(()),
-        false => {
-            Err(PageFailure::new(403, format!("To produce, {} needs Write on topic {topic}", visit.caller.name())))
-        }
+        false => Err(PageFailure::new(
+            403,
+            format!("To produce, {} needs Write permission on topic {topic}", visit.caller.name()),
+        )),
     }
 }
 
 async fn store(visit: &Visit) -> Result<Option<(PartitionIndex, Offset)>, PageFailure> {
     let is_tombstone = visit.flag("tombstone");
     if is_tombstone && !typed(visit, "value").is_empty() {
-        return Err(PageFailure::invalid("Value: a tombstone has none. Empty the field, or untick Tombstone"));
+        return Err(PageFailure::invalid("Value: must be empty for a tombstone. Clear the value or uncheck Tombstone"));
     }
     let record = OutgoingRecord {
         partition: visit.number("partition", "Partition")?,
@@ -89,8 +90,8 @@ async fn store(visit: &Visit) -> Result<Option<(PartitionIndex, Offset)>, PageFa
         failed => failed,
     };
     sent.map(|()| producer.last_stored()).map_err(|failure| match failure.in_doubt {
-        0 => PageFailure::invalid(format!("The record is not stored: {}", failure.why)),
-        _ => PageFailure::new(503, format!("The record may be stored or not: {}", failure.why)),
+        0 => PageFailure::invalid(format!("Failed to produce the record: {}", failure.why)),
+        _ => PageFailure::new(503, format!("The record may or may not have been written: {}", failure.why)),
     })
 }
 
@@ -101,7 +102,7 @@ fn typed(visit: &Visit, name: &str) -> String {
 async fn encoded(visit: &Visit, part: KeyOrValue) -> Result<Bytes, PageFailure> {
     let (text, subject) = (typed(visit, part.name()), visit.exact(&format!("{}-subject", part.name())));
     let Some(subject) = subject.filter(|subject| !subject.is_empty()) else { return Ok(text.into()) };
-    let (registry, named) = (visit.registry(), format!("{}: for the schema {subject}", part.label()));
+    let (registry, named) = (visit.registry(), format!("{}: cannot serialize with schema {subject}", part.label()));
     let schema = registry.find(&visit.caller, WantedSchema::Version { subject, version: None }).await?;
     let _room = visit.caller.memory().reserve(json_tree_cost(text.as_bytes())).await?;
     let encoded = registry.work(move |worker| worker.encode(&schema, &Json::parse(&text)?)).await;
@@ -111,12 +112,12 @@ async fn encoded(visit: &Visit, part: KeyOrValue) -> Result<Bytes, PageFailure> 
 /// Lines such as `name: value`.
 fn parse_headers(text: &str) -> Result<Vec<Header>, String> {
     if text.lines().nth(HEADERS_MAX).is_some() {
-        return Err(format!("Headers: there are more than {HEADERS_MAX} lines"));
+        return Err(format!("Headers: cannot have more than {HEADERS_MAX} lines"));
     }
     let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let headers = lines.map(|(number, line)| {
         let pair = line.split_once(':').filter(|(name, _)| !name.trim().is_empty());
-        let (name, value) = pair.ok_or_else(|| format!("Headers: line {number} is not of the form name: value"))?;
+        let (name, value) = pair.ok_or_else(|| format!("Headers, line {number}: expected 'name: value'"))?;
         Ok(Header { key: name.trim().to_owned().into(), value: Some(value.trim().to_owned().into()) })
     });
     headers.collect()
@@ -145,7 +146,7 @@ async fn copy(visit: &Visit, partition: &str, offset: &str) -> Result<RecordDraf
         (content.value.is_some() && parse_headers(&draft.headers).ok()? == content.headers).then_some(draft)
     });
     draft.await.ok_or_else(|| {
-        let why = "This record has bytes or nulls that a form cannot hold. Download it, and use ottla produce --json";
+        let why = "The form cannot hold this record's raw bytes or nulls. Download it and use ottla produce --json";
         PageFailure::invalid(why)
     })
 }
@@ -161,12 +162,13 @@ async fn form(visit: &Visit, count: usize, draft: Option<RecordDraft>) -> Consol
     subjects.truncate(SUBJECTS_OFFERED_MAX);
     let [(key, key_subject), (value, value_subject)] = &draft.parts;
     let schema = |name, label, initial| -> Markup {
-        let options = [("", "None: the text as it is")].into_iter().chain(subjects.iter().map(|it| (&**it, &**it)));
+        let options = [("", "None (plain text)")].into_iter().chain(subjects.iter().map(|it| (&**it, &**it)));
         html! { @if !subjects.is_empty() { (field(visit, name, label).initial(initial).select(options)) } }
     };
     let partitions = (0..count).map(|partition| (partition.to_string(), partition.to_string()));
     let partition = field(visit, "partition", "Partition");
-    let value_hint = if subjects.is_empty() { "" } else { "With a schema, write JSON: the latest version encodes it." };
+    let value_hint =
+        if subjects.is_empty() { "" } else { "With a schema, enter JSON. It is serialized with the latest version." };
     let body = html! {
         section.card { form.padded.stack method="post" action=(records_link(visit, topic, &["new"])) {
             div.row {
@@ -176,28 +178,28 @@ async fn form(visit: &Visit, count: usize, draft: Option<RecordDraft>) -> Consol
                 } @else {
                     (key_field.text())
                 }
-                (schema("key-subject", "Schema of the key", key_subject))
+                (schema("key-subject", "Key schema", key_subject))
             }
             (field(visit, "value", "Value").initial(value).hint(value_hint).area(10))
             div.row {
-                (schema("value-subject", "Schema of the value", value_subject))
+                (schema("value-subject", "Value schema", value_subject))
                 @if count > MERGED_MAX {
-                    (partition.placeholder("By the key").number())
+                    (partition.placeholder("Automatic").number())
                 } @else {
-                    (partition.select([(String::new(), "By the key, or any".to_owned())].into_iter().chain(partitions)))
+                    (partition.select([(String::new(), "Automatic".to_owned())].into_iter().chain(partitions)))
                 }
             }
             (field(visit, "headers", "Headers").initial(&draft.headers).hint("name: value, one per line").area(3))
-            (field(visit, "tombstone", "Tombstone").hint("A null value: compaction deletes the key.").checkbox())
+            (field(visit, "tombstone", "Tombstone").hint("Sends a null value. Compaction deletes the key.").checkbox())
             div.row {
                 button.primary { "Produce" }
                 a.button.quiet href=(records_link(visit, topic, &[])) { "Cancel" }
             }
         } }
     };
-    ConsolePage::new(MenuEntry::TOPICS, "Produce a record")
+    ConsolePage::new(MenuEntry::TOPICS, "Produce record")
         .below(topic, visit.topic_link(topic))
-        .below("Records", records_link(visit, topic, &[]))
+        .below("Messages", records_link(visit, topic, &[]))
         .body(body)
 }
 

@@ -61,9 +61,9 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     };
     let rendering = visit.clone();
     let body = visit.registry().work(move |worker| body(&rendering, &found, &origin, original, worker)).await;
-    ConsolePage::new(MenuEntry::TOPICS, format!("Offset {offset} of partition {partition}"))
+    ConsolePage::new(MenuEntry::TOPICS, format!("Partition {partition}, offset {offset}"))
         .below(topic, visit.topic_link(topic))
-        .below("Records", records_link(&visit, topic, &[]))
+        .below("Messages", records_link(&visit, topic, &[]))
         .summary(summary(&visit, &record))
         .actions(actions)
         .body(body)
@@ -73,7 +73,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
 /// A record of this request's topic.
 pub(super) async fn requested_record(visit: &Visit, partition: &str, offset: &str) -> Result<WholeRecord, PageFailure> {
     let place = partition.parse().ok().zip(offset.parse().ok());
-    let (partition, offset) = place.ok_or_else(|| PageFailure::not_found("A record has a partition and an offset"))?;
+    let (partition, offset) = place.ok_or_else(|| PageFailure::not_found("Invalid partition or offset in the URL"))?;
     read(visit, &visit.parameters[0], partition, offset).await
 }
 
@@ -87,13 +87,13 @@ async fn read(
     let missing =
         |why: &str| PageFailure::not_found(format!("{topic}-{partition} has no record at offset {offset}: {why}"));
     match client.ends(topic, partition).await? {
-        (start, _) if offset < start => return Err(missing(&format!("all before {start} have been deleted"))),
-        (_, end) if offset >= end => return Err(missing(&format!("what is committed ends before {end}"))),
+        (start, _) if offset < start => return Err(missing(&format!("records before offset {start} were deleted"))),
+        (_, end) if offset >= end => return Err(missing(&format!("the last stable offset is {end}"))),
         _ => {}
     }
     let sieve = RecordSieve::new(visit, &client, topic, None).await;
     let found = first_of(&sieve, partition, offset..offset + 1, ScanOrder::OldestFirst).await?;
-    let mut record = found.ok_or_else(|| missing("it is a marker, was aborted, or was compacted"))?;
+    let mut record = found.ok_or_else(|| missing("it is a transaction marker, was aborted, or was compacted"))?;
     let content = record.content.take().ok_or_else(|| too_large("This record", &sieve))?;
     // The record stays in memory for as long as the sieve that is returned with it.
     _ = sieve.record_room.set(sieve.memory.reserve(content.held_bytes()).await?);
@@ -103,8 +103,8 @@ async fn read(
 /// The error for a record that a scan has named and not read.
 pub(super) fn too_large(record: &str, sieve: &RecordSieve) -> PageFailure {
     let most = byte_size(sieve.record_bytes_max as u64);
-    let why = format!("{record} is too large: it has more than {most} (see ottla.memory.bytes), or too many headers");
-    PageFailure::new(413, format!("{why}. Use ottla consume"))
+    let why = format!("{record} is larger than {most} (see ottla.memory.bytes) or has too many headers");
+    PageFailure::new(413, format!("{why}. Use ottla consume to read it"))
 }
 
 async fn first_of(
@@ -145,32 +145,32 @@ fn body(
     let source = html! {
         @match &original {
             Some(Ok((record, ..))) => a href=(record_link(visit, &origin.topic, record.partition, record.offset)) {
-                (name(&origin.topic)) ", offset " (record.offset) " of partition " (record.partition)
+                (name(&origin.topic)) ", partition " (record.partition) ", offset " (record.offset)
             },
             _ => (excerpt(origin.topic.as_bytes(), 300, None)),
         }
     };
     let rows = [
-        ("Comes from", source),
-        ("Given up by", excerpt(origin.reader.as_bytes(), 300, None)),
+        ("Source", source),
+        ("Failed in", excerpt(origin.reader.as_bytes(), 300, None)),
         ("Error", name(origin.error_line())),
-        ("Sent back before", html! { (counted(origin.attempts, "time")) }),
+        ("Redriven", html! { (counted(origin.attempts, "time")) }),
     ];
     let is_known = [true, !origin.reader.is_empty(), !origin.error.is_empty(), origin.attempts > 0];
     html! {
-        (card("Dead letter", properties(rows.into_iter().zip(is_known).filter_map(|(row, is)| is.then_some(row)))))
+        (card("Failure details", properties(rows.into_iter().zip(is_known).filter_map(|(row, is)| is.then_some(row)))))
         @match original {
             Some(Ok(original)) => {
                 @if original.0.timestamp_ms > found.0.timestamp_ms.saturating_add(60_000) {
-                    (banner(Tone::Warn, "The record at the original offset is younger than the letter", html! {
-                        p { "Its topic may have been made anew, and this may be another record." }
+                    (banner(Tone::Warn, "The record at the original offset is newer than this one", html! {
+                        p { "The source topic may have been recreated, so it may be a different record." }
                     }))
                 }
                 div.columns { div.stack { (own) } div.stack { (parts(visit, &original, "Original ", worker)) } }
             }
             Some(Err(failure)) => {
                 @let why = excerpt(failure.message.as_bytes(), 600, None);
-                (banner(Tone::Plain, "The original cannot be shown", html! { p { (why) } }))
+                (banner(Tone::Plain, "Could not load the original record", html! { p { (why) } }))
                 (own)
             }
             None => (own),
@@ -217,7 +217,7 @@ fn parts(visit: &Visit, found: &WholeRecord, prefix: &str, worker: &mut SchemaWo
                     }
                     _ => header.alone {
                         h2 { (title(part.label())) }
-                        span.muted { "null" @if part == KeyOrValue::Value { ": in a compacted topic, a tombstone" } }
+                        span.muted { "null" @if part == KeyOrValue::Value { " (a tombstone in compacted topics)" } }
                     },
                 }
             }
@@ -244,7 +244,7 @@ fn headers(headers: &[Header]) -> Markup {
             }
         }
         @if headers.len() > HEADERS_SHOWN_MAX {
-            p.muted { "These are the first " (HEADERS_SHOWN_MAX) " of " (counted(headers.len(), "header")) "." }
+            p.muted { "Showing the first " (HEADERS_SHOWN_MAX) " of " (counted(headers.len(), "header")) "." }
         }
     }
 }

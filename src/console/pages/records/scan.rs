@@ -207,7 +207,7 @@ impl<T: Send + 'static> RecordScan<T> {
             for (partition, (offset, _)) in asked {
                 self.give_up(
                     partition,
-                    format!("{}-{partition}: its leader has nothing from {offset} on", sieve.topic),
+                    format!("{}-{partition}: the leader returned no data at offset {offset}", sieve.topic),
                 );
             }
         } else if self.stalls > 1 {
@@ -226,7 +226,7 @@ impl<T: Send + 'static> RecordScan<T> {
                 let _room = room;
                 let deadline = sieve.env().now() + STEP_TIME_MAX;
                 let picked = window.take(batches, &mut |record| match sieve.filter {
-                    Some(_) if sieve.env().now() > deadline => Err("the filter takes too long for its records".into()),
+                    Some(_) if sieve.env().now() > deadline => Err("the search filter timed out".into()),
                     _ => Ok(sieve.picks(record, worker)),
                 });
                 let row = |record: ScannedRecord| {

@@ -1,8 +1,8 @@
 //! A search. The page comes with the matches of a first short step; the script has the rest sent as updates, and
 //! without it a link leads to the next step.
 //!
-//! Invariants: the link "Go on" names exactly the offsets that have not been searched, so a search ends where the topic
-//! ended when it began. A run ends at the limits of [`RUN`], or when the browser leaves.
+//! Invariants: the link "Continue" names exactly the offsets that have not been searched, so a search ends where the
+//! topic ended when it began. A run ends at the limits of [`RUN`], or when the browser leaves.
 
 use std::time::Duration;
 
@@ -50,13 +50,13 @@ pub(super) async fn first_step(visit: &Visit, count: usize, filter: RecordFilter
         section.card data-updates=[goes_on.then(|| search.next_link())] {
             header.search-state {
                 div #progress .row { (search.progress()) }
-                span.once-broken { "The connection has broken." }
+                span.once-broken { "Connection lost." }
                 @if goes_on { button.small type="button" data-stop { "Stop" } }
             }
             @if rows.is_empty() && !goes_on && (search.before[0] > 0 || !search.is_whole()) {
-                (empty("No further match in what was searched", html! {}))
+                (empty("No more matches in the range searched", html! {}))
             } @else if rows.is_empty() && !goes_on {
-                (empty("Nothing matches", html! { p { "Try a shorter text, or look anywhere in the records." } }))
+                (empty("No matching records", html! { p { "Try a shorter search term or fewer filters." } }))
             } @else {
                 (record_table(visit, &rows, None))
             }
@@ -87,8 +87,8 @@ fn key_advice(visit: &Visit, count: usize, filter: &RecordFilter) -> Markup {
     };
     html! {
         p.muted {
-            "One partition is searched sooner. Java's producer puts this key into "
-            (link(partition_of(key.as_bytes(), count as PartitionIndex))) ", and librdkafka into "
+            "Searching one partition is faster. The Java producer sends this key to "
+            (link(partition_of(key.as_bytes(), count as PartitionIndex))) ", and librdkafka sends it to "
             (link((crc.sum() as usize % count) as PartitionIndex)) "."
         }
     }
@@ -155,7 +155,7 @@ impl RecordSearch {
             }
             @if left > 0 {
                 progress value=(searched) max=(searched.saturating_add(left)) aria-label="Searched" {}
-                a.button.small.unless-running href=(self.next_link()) { "Go on" }
+                a.button.small.unless-running href=(self.next_link()) { "Continue" }
             }
         }
     }

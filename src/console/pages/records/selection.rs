@@ -44,7 +44,7 @@ pub(super) struct RecordSelection {
 pub(in crate::pages) async fn partition_count(client: &KafkaClient, topic: &str) -> Result<usize, PageFailure> {
     let found = client.describe_topics(Some(&[topic]), false).await?;
     let count = found.first().map(|topic| topic.partitions.len());
-    count.ok_or_else(|| PageFailure::not_found(format!("The topic {topic} does not exist")))
+    count.ok_or_else(|| PageFailure::not_found(format!("Topic {topic} not found")))
 }
 
 /// The order that a request asks for: the oldest come first if it says where to begin.
@@ -142,7 +142,7 @@ fn partitions_of(visit: &Visit, count: usize) -> Result<Range<PartitionIndex>, P
     let all = 0..PartitionIndex::try_from(count).unwrap_or(PartitionIndex::MAX);
     match visit.number("partition", "Partition")? {
         Some(partition) if all.contains(&partition) => Ok(partition..partition + 1),
-        Some(_) => Err(PageFailure::invalid(format!("Partition: the topic has those from 0 to {}", all.end - 1))),
+        Some(_) => Err(PageFailure::invalid(format!("Partition: must be between 0 and {}", all.end - 1))),
         None if count > MERGED_MAX => Ok(0..1),
         None => Ok(all),
     }
@@ -165,5 +165,5 @@ fn places_of(
 ) -> Result<BTreeMap<PartitionIndex, Offset>, PageFailure> {
     let places = (first..PartitionIndex::MAX).zip(visit.text(name).split('.')).filter(|(_, text)| !text.is_empty());
     let places = places.map(|(partition, text)| Some((partition, text.parse().ok()?))).collect::<Option<_>>();
-    places.ok_or_else(|| PageFailure::invalid(format!("The parameter {name} of this link is damaged")))
+    places.ok_or_else(|| PageFailure::invalid(format!("The URL has an invalid '{name}' parameter")))
 }

@@ -35,7 +35,7 @@ pub(super) fn make_row(record: ScannedRecord, sieve: &RecordSieve, worker: &mut 
     let cells = KeyOrValue::BOTH.map(|part| {
         let is_value = part == KeyOrValue::Value;
         let Some(content) = &content else {
-            return html! { @if is_value { (badge(Tone::Warn, "too large to read here")) } };
+            return html! { @if is_value { (badge(Tone::Warn, "too large to display")) } };
         };
         let Some(decoded) = sieve.decoder.decode(content, part, worker) else {
             return html! { @if is_value { (badge(Tone::Plain, "tombstone")) } @else { span.muted { "null" } } };
@@ -57,12 +57,12 @@ pub(super) fn records_page(visit: &Visit) -> ConsolePage {
     let live = ["from", "until", "order"].iter().fold(chosen_link(visit, &["live"]), |link, name| link.with(name, ""));
     topic_page(visit, topic, "records").actions(html! {
         @if may(Operation::Read) {
-            a.button href=(live) { "Follow live" }
-            a.button href=(chosen_link(visit, &["download"])) title="All records of this choice, as lines of JSON" {
+            a.button href=(live) { "Live tail" }
+            a.button href=(chosen_link(visit, &["download"])) title="Download all matching records as JSON Lines" {
                 "Download"
             }
         }
-        @if may(Operation::Write) { a.button.primary href=(records_link(visit, topic, &["new"])) { "Produce" } }
+        @if may(Operation::Write) { a.button.primary href=(records_link(visit, topic, &["new"])) { "Produce record" } }
     })
 }
 
@@ -72,15 +72,15 @@ pub(super) fn choice_form(visit: &Visit, count: usize) -> Markup {
     let partitions = (0..count).map(|partition| (partition.to_string(), partition.to_string()));
     let partition = field(visit, "partition", "Partition");
     html! {
-        form.card.padded.filters.choice role="search" aria-label="Records" action=(all) {
+        form.card.padded.filters.choice role="search" aria-label="Messages" action=(all) {
             div.field.widest {
                 label for="field-q" { "Search" }
-                input #field-q type="search" name="q" value=(visit.text("q")) placeholder="Text, a number or an id"
+                input #field-q type="search" name="q" value=(visit.text("q")) placeholder="Text, number or ID"
                     autocomplete="off" autocapitalize="none" spellcheck="false";
             }
-            (field(visit, "in", "Look in").select(PLACES))
-            (field(visit, "name", "Name").placeholder("header, or /json/pointer").text())
-            (field(visit, "match", "Test").select(TESTS))
+            (field(visit, "in", "Search in").select(PLACES))
+            (field(visit, "name", "Name").placeholder("header or /json/pointer").text())
+            (field(visit, "match", "Operator").select(TESTS))
             @if count > MERGED_MAX {
                 (partition.initial("0").number())
             } @else if count > 1 {
@@ -89,13 +89,13 @@ pub(super) fn choice_form(visit: &Visit, count: usize) -> Markup {
             (field(visit, "from", "From").placeholder("offset, time, -2h").text())
             (field(visit, "until", "Before").placeholder("now").text())
             @if !cause.is_empty() { (hidden("cause", cause)) }
-            button { "Show" }
+            button { "Apply" }
             @if !chosen_link(visit, &[]).with("order", "").parameters().is_empty() {
                 a.button.quiet href=(all) { "Clear" }
             }
         }
         @if !cause.is_empty() {
-            (banner(Tone::Plain, "These are the dead letters of one cause, also those that were sent back", html! {
+            (banner(Tone::Plain, "Showing dead-letter records for one cause, including those already redriven", html! {
                 @let causes = visit.link(&["dead-letters", "topic"]).with("name", &visit.parameters[0]);
                 p { a href=(causes) { "All causes" } }
             }))
@@ -110,16 +110,16 @@ pub(super) fn record_table(visit: &Visit, rows: &[RecordRow], rows_max: Option<u
         ScanOrder::OldestFirst => ("ascending", "newest"),
     };
     html! {
-        div.scroll role="region" aria-label="Records" tabindex="0" { table.records {
+        div.scroll role="region" aria-label="Messages" tabindex="0" { table.records {
             thead { tr {
                 th.number scope="col" { "Offset" }
                 th.number scope="col" { "Partition" }
                 @if rows_max.is_some() {
-                    th scope="col" { "Time (UTC)" }
+                    th scope="col" { "Timestamp (UTC)" }
                 } @else {
                     th scope="col" aria-sort=(state) {
-                        a href=(chosen_link(visit, &[]).with("order", other)) title={ "Show the " (other) " first" } {
-                            "Time (UTC)"
+                        a href=(chosen_link(visit, &[]).with("order", other)) title={ "Show " (other) " first" } {
+                            "Timestamp (UTC)"
                         }
                     }
                 }
@@ -159,16 +159,16 @@ pub(super) fn gaps(visit: &Visit, selection: &RecordSelection, scan: &RecordScan
             }))
         }
         @if let Some(first) = scan.sieve.undecoded.get() {
-            (banner(Tone::Warn, "Some records could not be decoded, and were searched as bytes", html! {
-                p { "The first is in " (name(first)) }
+            (banner(Tone::Warn, "Some records could not be decoded and were searched as raw bytes", html! {
+                p { "First failure: " (name(first)) }
             }))
         }
         @if scan.deleted > 0 {
-            p.muted { "Deleted before they were read: " (counted(scan.deleted, "offset")) "." }
+            p.muted { "Deleted before they could be read: " (counted(scan.deleted, "offset")) "." }
         }
         @if selection.unstable > 0 {
             p.muted {
-                "Not shown yet: " (counted(selection.unstable, "offset")) " behind an "
+                "Not shown yet: " (counted(selection.unstable, "offset")) " blocked by an "
                 a href=(visit.link(&["transactions"])) { "open transaction" } "."
             }
         }

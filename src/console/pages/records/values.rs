@@ -82,7 +82,7 @@ pub(super) fn excerpt(bytes: &[u8], bytes_max: usize, marker: Option<&Regex>) ->
 /// What bytes without a schema are, and all of them that a page has room for.
 pub(super) fn whole(bytes: &[u8]) -> (&'static str, Markup) {
     let (kind, shown_bytes, shown) = match as_text(bytes) {
-        Some("") => return ("Empty", html! { p.muted { "It has no bytes, and is not null." } }),
+        Some("") => return ("Empty", html! { p.muted { "Zero bytes (not null)." } }),
         Some(text) if text.len() <= COLOURED_BYTES_MAX && is_json(text) => ("JSON", text.len(), coloured(text)),
         Some(text) => match Some(text).filter(|text| text.len() <= TEXT_BYTES_MAX).and_then(indented) {
             Some(json) => ("JSON", text.len(), html! { (printable_lines(&json)) }),
@@ -99,7 +99,7 @@ pub(super) fn whole(bytes: &[u8]) -> (&'static str, Markup) {
     let body = html! {
         pre.code.content.dump[kind == "Binary"] tabindex="0" { "\n" (shown) }
         @if shown_bytes < bytes.len() {
-            p.muted { "These are the first " (byte_size(shown_bytes as u64)) ". The download has all bytes." }
+            p.muted { "Showing the first " (byte_size(shown_bytes as u64)) ". Download to get the full content." }
         }
     };
     (kind, body)

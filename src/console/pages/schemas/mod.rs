@@ -68,12 +68,12 @@ async fn list(visit: Visit) -> PageOutcome {
             .sorted(|a, b| a.subject.cmp(b.subject))
             .column("Type", |row| row.cell(|found| badge(Tone::Plain, type_name(&found.schema_type))))
             .column("Compatibility", |row| compatibility(row.schemas, row.subject).map_or_else(none, |it| name(&it)))
-            .column("Latest", |row| row.cell(|found| html! { "version " (found.version) }))
+            .column("Latest version", |row| row.cell(|found| html! { "version " (found.version) }))
             .column("Registered", |row| row.cell(|found| moment(found.ts, visit.now_ms())))
             .or_else(no_subjects(schemas.is_some()))
             .render(visit);
         let summary = html! { @if !subjects.is_empty() { (counted(subjects.len(), "subject")) } };
-        Ok(ConsolePage::new(MenuEntry::SCHEMAS, "Schemas").summary(summary).body(table))
+        Ok(ConsolePage::new(MenuEntry::SCHEMAS, "Schema registry").summary(summary).body(table))
     })
     .await
 }
@@ -90,10 +90,10 @@ async fn subject(visit: Visit) -> PageOutcome {
                 let number = row.version.unwrap_or_default();
                 html! {
                     a href=(subject_link(visit, subject).with("version", number)) { "Version " (number) }
-                    @if number == shown.version { " " (badge(Tone::Plain, "shown")) }
+                    @if number == shown.version { " " (badge(Tone::Plain, "viewing")) }
                 }
             })
-            .column("Id", |row| row.cell(|found| html! { (found.id) }))
+            .column("Schema ID", |row| row.cell(|found| html! { (found.id) }))
             .column("Registered", |row| row.cell(|found| moment(found.ts, visit.now_ms())))
             .column("", |row| {
                 let link = row.version.and_then(changes);
@@ -140,13 +140,13 @@ async fn difference(visit: Visit) -> PageOutcome {
                     button { "Compare" }
                 } }
                 @if added + removed == 0 {
-                    (empty("No difference", html! { p { "Both have the same text and the same references." } }))
+                    (empty("No differences", html! { p { "Both versions have the same schema and references." } }))
                 } @else {
                     div.padded.stack { (changed_lines(&changes)) }
                 }
             }
         };
-        Ok(ConsolePage::new(MenuEntry::SCHEMAS, format!("From version {} to {}", old.version, new.version))
+        Ok(ConsolePage::new(MenuEntry::SCHEMAS, format!("Changes from version {} to {}", old.version, new.version))
             .below(subject, subject_link(visit, subject))
             .summary(html! { (counted(added, "line")) " added, " (grouped(removed)) " removed" })
             .body(body))
@@ -170,7 +170,7 @@ fn versions_of<'a>(
     schemas: Option<&'a RegistrySnapshot>,
 ) -> Result<(&'a RegistrySnapshot, &'a str, Vec<i32>), PageFailure> {
     let subject = visit.exact("name").filter(|subject| !subject.is_empty());
-    let (schemas, subject) = schemas.zip(subject).ok_or_else(|| PageFailure::not_found("There is no such subject"))?;
+    let (schemas, subject) = schemas.zip(subject).ok_or_else(|| PageFailure::not_found("Subject not found"))?;
     Ok((schemas, subject, schemas.get(&["subjects", subject, "versions"], "")?))
 }
 
@@ -193,10 +193,10 @@ fn difference_link(visit: &Visit, subject: &str, from: i32, to: i32) -> Link {
 
 fn no_subjects(has_registry: bool) -> Markup {
     let next = html! {
-        @if has_registry { p { "You see a subject only if you may describe its topic." } }
+        @if has_registry { p { "Only subjects of topics you can describe are shown." } }
         p {
-            "Every node has a schema registry with Confluent's API. To turn it on, start the nodes with this setting, "
-            "and give its address to your serializers as " code { "schema.registry.url" } "."
+            "Every node includes a Confluent-compatible schema registry. To enable it, add the setting below "
+            "to each node, and point your serializers' " code { "schema.registry.url" } " at that address."
         }
         (command("ottla.registry.listener=127.0.0.1:8081"))
     };

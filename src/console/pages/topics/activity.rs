@@ -18,7 +18,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     )
     .await;
     topic_page(&visit, &topic, "activity")
-        .summary(html! { "The clients and groups that use this topic, and how its records are spread." })
+        .summary(html! { "Clients and consumer groups that use this topic, and its key distribution." })
         .body(html! { (held) (clients) (groups) (keys) })
         .show()
 }

@@ -11,12 +11,12 @@ use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, V
 use ottla_base::phrases::counted;
 use ottla_client::{NewPartitions, RetryPolicy, TopicDescription, TopicPlan};
 
-const DEFAULT: &str = "The cluster's default";
+const DEFAULT: &str = "Cluster default";
 const POLICIES: [(&str, &str); 4] = [
     ("", DEFAULT),
-    ("delete", "Delete old records"),
-    ("compact", "Keep the last record of each key"),
-    ("compact,delete", "Both"),
+    ("delete", "Delete (remove old records)"),
+    ("compact", "Compact (keep the latest record per key)"),
+    ("compact,delete", "Compact and delete"),
 ];
 const RETENTIONS_MS: [(&str, &str); 7] = [
     ("", DEFAULT),
@@ -25,7 +25,7 @@ const RETENTIONS_MS: [(&str, &str); 7] = [
     ("604800000", "7 days"),
     ("2592000000", "30 days"),
     ("31536000000", "365 days"),
-    ("-1", "For ever"),
+    ("-1", "Unlimited"),
 ];
 
 pub(super) async fn new_topic(visit: Visit) -> PageOutcome {
@@ -54,7 +54,7 @@ pub(super) async fn new_partitions(visit: Visit) -> PageOutcome {
 pub(super) async fn add_partitions(visit: Visit) -> PageOutcome {
     let topic = named_topic(&visit).await?;
     let added = async {
-        let total: i32 = visit.number("total", "Partitions afterwards")?.unwrap_or_default();
+        let total: i32 = visit.number("total", "Total partitions")?.unwrap_or_default();
         let new = NewPartitions { topic: topic.name.clone(), total, assignment: None };
         visit.client().with_retries(RetryPolicy::NEVER).create_partitions(&[new]).await?;
         Ok(total.unsigned_abs() as usize)
@@ -69,16 +69,16 @@ pub(super) async fn add_partitions(visit: Visit) -> PageOutcome {
 
 fn topic_form(visit: &Visit) -> ConsolePage {
     let name = field(visit, "name", "Name").hint("Letters, digits, dots, hyphens and underscores.");
-    let partitions = field(visit, "partitions", "Partitions").hint("As many members of a group can read at once.");
-    let replicas = field(visit, "replicas", "Replicas").hint("Copies of each partition, at most one on a broker.");
-    let more = field(visit, "settings", "More settings").hint("One KEY=VALUE on each line.");
-    ConsolePage::new(MenuEntry::TOPICS, "Create a topic").body(html! {
+    let partitions = field(visit, "partitions", "Partitions").hint("Limits the number of active consumers in a group.");
+    let replicas = field(visit, "replicas", "Replication factor").hint("Cannot exceed the number of brokers.");
+    let more = field(visit, "settings", "Additional settings").hint("One KEY=VALUE per line.");
+    ConsolePage::new(MenuEntry::TOPICS, "Create topic").body(html! {
         section.card { div.padded { form.stack method="post" action=(visit.link(&["new-topic"])) {
             (name.required().text())
             div.row { (partitions.placeholder(DEFAULT).number()) (replicas.placeholder(DEFAULT).number()) }
             div.row {
-                (field(visit, "policy", "Cleanup").select(POLICIES))
-                (field(visit, "retention", "Keep records for").select(RETENTIONS_MS))
+                (field(visit, "policy", "Cleanup policy").select(POLICIES))
+                (field(visit, "retention", "Retention time").select(RETENTIONS_MS))
             }
             (more.placeholder("max.message.bytes=2000000").area(3))
             div.row { button.primary { "Create topic" } a.button href=(visit.link(&["topics"])) { "Cancel" } }
@@ -91,16 +91,16 @@ fn plan(visit: &Visit) -> Result<TopicPlan, PageFailure> {
     let mut settings: BTreeMap<_, _> = chosen.into_iter().filter(|(_, value)| !value.is_empty()).collect();
     let lines = visit.exact("settings").unwrap_or_default().lines().zip(1..);
     for (line, number) in lines.filter(|(line, _)| !line.trim().is_empty()) {
-        let wrong = |why: &str| PageFailure::invalid(format!("More settings, line {number}: {why}"));
+        let wrong = |why: &str| PageFailure::invalid(format!("Additional settings, line {number}: {why}"));
         let (key, value) = line.split_once('=').ok_or_else(|| wrong("expected KEY=VALUE"))?;
         if settings.insert(key.trim(), value.trim()).is_some() {
-            return Err(wrong(&format!("{} is given twice", key.trim())));
+            return Err(wrong(&format!("{} is set more than once", key.trim())));
         }
     }
     Ok(TopicPlan {
         name: visit.text("name").to_owned(),
         partitions: visit.number("partitions", "Partitions")?,
-        replicas: visit.number("replicas", "Replicas")?,
+        replicas: visit.number("replicas", "Replication factor")?,
         assignment: Vec::new(),
         settings: settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
     })
@@ -108,14 +108,14 @@ fn plan(visit: &Visit) -> Result<TopicPlan, PageFailure> {
 
 fn partitions_form(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
     let next = (topic.partitions.len() + 1).to_string();
-    let effect = "Most keys then go to another partition than before, so their new records can be read before their \
-                  older ones. Stored records stay where they are.";
+    let effect = "Most keys will map to a different partition, so new records for a key may be consumed before \
+                  older ones. Existing records are not moved.";
     action_page(visit, &topic.name, "Add partitions")
         .summary(html! { "The topic has " (counted(topic.partitions.len(), "partition")) "." })
         .body(html! {
-            (banner(Tone::Warn, "Partitions cannot be removed again", html! { p { (effect) } }))
+            (banner(Tone::Warn, "The partition count cannot be reduced later", html! { p { (effect) } }))
             section.card { div.padded { form.stack method="post" action=(visit.here()) {
-                (field(visit, "total", "Partitions afterwards").initial(&next).required().number())
+                (field(visit, "total", "Total partitions").initial(&next).required().number())
                 div.row {
                     button.primary { "Add partitions" }
                     a.button href=(visit.topic_link(&topic.name)) { "Cancel" }

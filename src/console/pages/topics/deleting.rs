@@ -36,18 +36,18 @@ pub(super) async fn delete_records(visit: Visit) -> PageOutcome {
         Some((PartitionName::new(&topic.name, topic.partition(partition.parse().ok()?)?.index), offset))
     };
     let starts: Option<BTreeMap<_, _>> = visit.text("starts").split(',').map(start).collect();
-    let starts = starts.ok_or_else(|| PageFailure::invalid("The form names no offsets of this topic's partitions"))?;
+    let starts = starts.ok_or_else(|| PageFailure::invalid("The form contains no valid offsets for this topic"))?;
     let mut failures = visit.client().delete_records_before(&starts).await;
     let done = counted(starts.len() - failures.len(), "partition");
     let Some((_, error)) = failures.pop() else {
-        return PageAnswer::done(visit.topic_link(&topic.name), format!("Deleted the records from {done}"));
+        return PageAnswer::done(visit.topic_link(&topic.name), format!("Deleted records from {done}"));
     };
     let is_compacted = error.code() == ErrorCode::PolicyViolation;
     let mut failure = PageFailure::from(error);
     if is_compacted {
         failure.message = "Records can be deleted only from a topic whose cleanup.policy includes delete".into();
     } else if failures.len() + 1 < starts.len() {
-        failure.message = format!("The records were deleted from only {done}. {}", failure.message);
+        failure.message = format!("Records were deleted from only {done}. {}", failure.message);
     }
     records_page(&visit, &topic).await.failed(&failure).show()
 }
@@ -61,7 +61,7 @@ pub(super) async fn delete_topic(visit: Visit) -> PageOutcome {
     let client = visit.client().with_retries(RetryPolicy::NEVER);
     let deleted = match visit.text("name") == topic.name {
         true => client.delete_topics(std::slice::from_ref(&topic.name)).await.map_err(PageFailure::from),
-        false => Err(PageFailure::invalid("That is not the name of this topic, so nothing was deleted")),
+        false => Err(PageFailure::invalid("The topic name does not match, so nothing was deleted")),
     };
     if let Err(failure) = deleted {
         return topic_deletion_page(&visit, &topic).await.failed(&failure).show();
@@ -73,7 +73,7 @@ pub(super) async fn delete_topic(visit: Visit) -> PageOutcome {
 /// The fields or their preview, never both: the button would not delete what was typed after the preview.
 async fn records_page(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
     let page = action_page(visit, &topic.name, "Delete records")
-        .summary(html! { "Records are deleted from the start of a partition. The others keep their offsets." });
+        .summary(html! { "Records are deleted from the start of a partition. The rest keep their offsets." });
     let form = html! {
         section.card { div.padded { form.stack action=(visit.link(&["topics", &topic.name, "delete-records"])) {
             div.row {
@@ -91,7 +91,7 @@ async fn records_page(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
     }
     match plan_cuts(visit, topic).await {
         Ok(cuts) if cuts.is_empty() => {
-            page.body(html! { (banner(Tone::Plain, "There are no such records to delete", html! {})) (form) })
+            page.body(html! { (banner(Tone::Plain, "No records to delete in this range", html! {})) (form) })
         }
         Ok(cuts) => page.body(cuts_preview(visit, &cuts)),
         Err(failure) => page.body(form).failed(&failure),
@@ -121,16 +121,16 @@ async fn plan_cuts(visit: &Visit, topic: &TopicDescription) -> Result<Vec<Planne
 
 fn cuts_preview(visit: &Visit, cuts: &[PlannedCut]) -> Markup {
     let offsets = counted(cuts.iter().map(|cut| i128::from(cut.new_start - cut.start)).sum::<i128>(), "offset");
-    let sentence = format!("This deletes the records of {offsets} in {}", counted(cuts.len(), "partition"));
+    let sentence = format!("This deletes the records at {offsets} in {}", counted(cuts.len(), "partition"));
     let starts: Vec<_> = cuts.iter().map(|cut| format!("{}:{}", cut.partition, cut.new_start)).collect();
     let table = Listing::new("Partitions", cuts)
         .column("Partition", |cut| cut.partition)
-        .number("Start now", |cut| Some(cut.start), grouped)
-        .number("Start afterwards", |cut| Some(cut.new_start), grouped)
-        .number("Offsets deleted", |cut| Some(cut.new_start - cut.start), grouped)
-        .number("Offsets left", |cut| Some(cut.end - cut.new_start), grouped);
+        .number("Current start offset", |cut| Some(cut.start), grouped)
+        .number("New start offset", |cut| Some(cut.new_start), grouped)
+        .number("Offsets to delete", |cut| Some(cut.new_start - cut.start), grouped)
+        .number("Offsets remaining", |cut| Some(cut.end - cut.new_start), grouped);
     html! {
-        (banner(Tone::Warn, &sentence, html! { p { "It cannot be undone. Groups miss what they have not read." } }))
+        (banner(Tone::Warn, &sentence, html! { p { "This cannot be undone. Consumers lose any unread records." } }))
         (table.render(visit))
         form.row method="post" action=(visit.here()) {
             (hidden("starts", &starts.join(",")))
@@ -147,22 +147,22 @@ async fn topic_deletion_page(visit: &Visit, topic: &TopicDescription) -> Console
     let hint = format!("Type {} to confirm.", topic.name);
     let is_written = loads.as_ref().is_ok_and(|loads| loads.total.records_in_per_s > 0.0);
     let body = html! {
-        (banner(Tone::Warn, "This deletes the topic with all its records, and cannot be undone", html! {
-            p { "Its settings go with it, and so do the offsets that groups have committed for it." }
-            @if is_written { p { "Records were written to it in the last seconds. A producer may create it anew." } }
+        (banner(Tone::Warn, "Deleting the topic removes all of its records and cannot be undone", html! {
+            p { "The topic's settings and committed consumer group offsets are also deleted." }
+            @if is_written { p { "The topic is still receiving records. A producer may recreate it." } }
         }))
         (missing_loads(loads.as_ref().map(|loads| &loads.silent[..])))
         div.stats {
             (stat("Partitions", grouped(topic.partitions.len() as u64), ""))
             @if let Ok(loads) = &loads {
                 (stat("Size", byte_size(loads.total.bytes), ""))
-                @if tier.total.tier_bytes > 0 { (stat("In the tier", byte_size(tier.total.tier_bytes), "")) }
+                @if tier.total.tier_bytes > 0 { (stat("Tiered storage", byte_size(tier.total.tier_bytes), "")) }
                 (stat("Offsets", grouped(loads.total.offsets), ""))
             }
         }
         (readers)
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
-            (field(visit, "name", "Name of the topic").hint(&hint).required().confirmation())
+            (field(visit, "name", "Topic name").hint(&hint).required().confirmation())
             div.row {
                 button.primary.danger { "Delete topic" }
                 a.button href=(visit.topic_link(&topic.name)) { "Cancel" }
@@ -173,16 +173,16 @@ async fn topic_deletion_page(visit: &Visit, topic: &TopicDescription) -> Console
 }
 
 async fn readers(visit: &Visit, topic: &str) -> Markup {
-    const TITLE: &str = "Groups that read it";
+    const TITLE: &str = "Consumer groups";
     let (found, counts) = match groups::find(visit, Some(TITLE), Some(topic)).await {
         Ok(found) => found,
-        Err(error) => return card(TITLE, html! { p.muted { "They are not known: " (name(&error.message)) } }),
+        Err(error) => return card(TITLE, html! { p.muted { "Could not load groups: " (name(&error.message)) } }),
     };
     let table = Listing::titled(TITLE, &found.groups)
         .paged(counts.all, counts.matching)
         .column("Group", |it| html! { a href=(visit.group_link(&it.group)) { (name(&it.group)) } })
         .number("Members", |it| Some(it.members as u64), grouped)
-        .number("Unread offsets", |it| it.lag.offsets, grouped)
-        .or_else(html! { p.muted.padded { "No group that you may see reads this topic." } });
+        .number("Lag", |it| it.lag.offsets, grouped)
+        .or_else(html! { p.muted.padded { "No groups that you can describe consume this topic." } });
     html! { (silent_nodes(&found.silent)) (table.render(visit)) }
 }

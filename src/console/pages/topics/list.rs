@@ -48,13 +48,13 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         .column("Health", |row| health_badge(row.health))
         .sorted(|a, b| b.health.cmp(&a.health))
         .number("Partitions", |row| Some(row.topic.partitions.len() as u64), grouped)
-        .number("Replicas", |row| Some(row.topic.replication_factor() as u64), grouped)
+        .number("Replication factor", |row| Some(row.topic.replication_factor() as u64), grouped)
         .number("Size", |row| Some(row.load?.bytes), byte_size);
     let has_tier = rows.iter().any(|row| row.tier_bytes().is_some());
-    let table = if has_tier { table.number("In the tier", |row| row.tier_bytes(), byte_size) } else { table };
+    let table = if has_tier { table.number("Tiered storage", |row| row.tier_bytes(), byte_size) } else { table };
     let table = table
-        .number("In", |row| Some(row.load?.bytes_in_per_s), byte_rate)
-        .number("Out", |row| Some(row.load?.bytes_out_per_s), byte_rate)
+        .number("Bytes in", |row| Some(row.load?.bytes_in_per_s), byte_rate)
+        .number("Bytes out", |row| Some(row.load?.bytes_out_per_s), byte_rate)
         .tools(html! { @if internal > 0 {
             a.button.quiet.small href=(switch) {
                 (if with_internal { "Hide " } else { "Show " }) (counted(internal, "internal topic"))
@@ -68,7 +68,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         || rows.iter().take(50).any(|row| may(&visit, Operation::Create, &row.topic.name));
     ConsolePage::new(MenuEntry::TOPICS, "Topics")
         .summary(html! { (summary(&rows)) })
-        .actions(html! { @if may_create { a.button.primary href=(visit.link(&["new-topic"])) { "Create a topic" } } })
+        .actions(html! { @if may_create { a.button.primary href=(visit.link(&["new-topic"])) { "Create topic" } } })
         .body(html! { (missing_loads(loads.as_ref().map(|loads| &loads.silent[..]))) (table) })
         .live()
         .show()
@@ -91,8 +91,8 @@ fn summary(rows: &[TopicListRow<'_>]) -> String {
 fn nothing(visit: &Visit) -> Markup {
     if visit.caller.may_see(Operation::Describe, ResourceType::Topic, "*") {
         let first_record = command("echo hello | ottla produce orders");
-        return empty("No topics yet", html! { p { "Create one here, or write a first record:" } (first_record) });
+        return empty("No topics yet", html! { p { "Create one here, or produce a first record:" } (first_record) });
     }
-    let why = "This list has the topics that you may describe. An administrator can allow that.";
-    empty("No topics that you may see", html! { p { (why) } a href=(visit.link(&["new-topic"])) { "Create one" } })
+    let why = "Only topics you have permission to describe are shown. Ask an administrator for access.";
+    empty("No topics to show", html! { p { (why) } a href=(visit.link(&["new-topic"])) { "Create topic" } })
 }

@@ -44,11 +44,11 @@ fn summary(topic: &TopicDescription) -> String {
     let count = |health| topic.partitions.iter().filter(|partition| partition.health() == health).count() as u64;
     let state = match (count(ReplicationHealth::Offline), count(ReplicationHealth::UnderReplicated)) {
         (0, 0) => "all in sync".to_owned(),
-        (0, lagging) => format!("{} with a replica that is not in sync", grouped(lagging)),
-        (offline, _) => format!("{} without a leader, which nothing can be written to or read from", grouped(offline)),
+        (0, lagging) => format!("{} under-replicated", grouped(lagging)),
+        (offline, _) => format!("{} offline (no leader, so reads and writes fail)", grouped(offline)),
     };
     let replicas = counted(topic.replication_factor(), "replica");
-    format!("{} of {replicas}, {state}.", counted(topic.partitions.len(), "partition"))
+    format!("{}, {replicas} per partition, {state}.", counted(topic.partitions.len(), "partition"))
 }
 
 fn actions(visit: &Visit, topic: &TopicDescription) -> Markup {
@@ -66,14 +66,14 @@ fn actions(visit: &Visit, topic: &TopicDescription) -> Markup {
 }
 
 fn figures(total: &TopicLoad, stored: Option<&TopicTierFacts>) -> Markup {
-    let records = format!("{} a second", counted(total.records_in_per_s.ceil() as u64, "record"));
+    let records = format!("{} per second", counted(total.records_in_per_s.ceil() as u64, "record"));
     html! {
         div.stats {
-            (stat("Size", byte_size(total.bytes), "of one replica"))
+            (stat("Size", byte_size(total.bytes), "excluding replication"))
             @if let Some(stored) = stored { (tier_parts::of_topic(stored)) }
             (stat("Offsets", grouped(total.offsets), "from start to end"))
-            (stat("In", byte_rate(total.bytes_in_per_s), records))
-            (stat("Out", byte_rate(total.bytes_out_per_s), "to consumers"))
+            (stat("Bytes in", byte_rate(total.bytes_in_per_s), records))
+            (stat("Bytes out", byte_rate(total.bytes_out_per_s), "to consumers"))
         }
     }
 }
@@ -93,7 +93,7 @@ fn table(
     };
     let is_linked = visit.caller.may_see(Operation::DescribeConfigs, ResourceType::Cluster, CLUSTER_NAME);
     let leader = |id: BrokerId| match is_linked {
-        true => html! { a href=(visit.link(&["brokers", &id.to_string()])) title="Settings of the broker" { (id.0) } },
+        true => html! { a href=(visit.link(&["brokers", &id.to_string()])) title="Broker settings" { (id.0) } },
         false => html! { (id.0) },
     };
     let listing = Listing::new("Partitions", &topic.partitions)
@@ -104,22 +104,22 @@ fn table(
         .column("Leader", |partition| partition.leader.map_or_else(none, leader))
         .sorted(|a, b| a.leader.cmp(&b.leader))
         .column("Replicas", |partition| html! { span.nowrap { (ids(partition.replicas.iter().map(|id| id.0))) } })
-        .column("In sync", |partition| {
+        .column("ISR", |partition| {
             let in_sync = partition.replicas.iter().filter(|id| partition.isr.contains(id));
             html! { span.nowrap { (ids(in_sync.map(|id| id.0))) } }
         })
-        .number("Start", move |partition| Some(load(partition)?.start), grouped)
-        .number("End", move |partition| Some(load(partition)?.end), grouped)
+        .number("Start offset", move |partition| Some(load(partition)?.start), grouped)
+        .number("End offset", move |partition| Some(load(partition)?.end), grouped)
         .number("Size", move |partition| Some(load(partition)?.bytes), byte_size);
     let listing = match tier.partitions.is_empty() {
         true => listing,
         false => listing
-            .number("Local from", move |partition| Some(tiered(partition)?.local_start), grouped)
-            .number("In the tier", move |partition| Some(tiered(partition)?.sizes.tier_bytes), byte_size)
-            .number("To upload", move |partition| Some(tiered(partition)?.sizes.lag_bytes), byte_size)
-            .number("Lag", move |partition| Some(tiered(partition)?.sizes.lag_ms), tier_parts::whole_seconds),
+            .number("Local start offset", move |partition| Some(tiered(partition)?.local_start), grouped)
+            .number("Tiered storage", move |partition| Some(tiered(partition)?.sizes.tier_bytes), byte_size)
+            .number("Pending upload", move |partition| Some(tiered(partition)?.sizes.lag_bytes), byte_size)
+            .number("Upload lag", move |partition| Some(tiered(partition)?.sizes.lag_ms), tier_parts::whole_seconds),
     };
-    listing.number("In", move |partition| Some(load(partition)?.bytes_in_per_s), byte_rate).render(visit)
+    listing.number("Bytes in", move |partition| Some(load(partition)?.bytes_in_per_s), byte_rate).render(visit)
 }
 
 /// What each reassignment adds and removes. One that is under way has a replica that is not in sync yet.

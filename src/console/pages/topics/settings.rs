@@ -28,15 +28,15 @@ pub(super) async fn of_topic(visit: Visit) -> PageOutcome {
         table = table.column("", |config| {
             let key = &config.effective.name;
             html! {
-                a.button.small href=(visit.link(&["topics", &topic, "settings", key])) aria-label={ "Change " (key) } {
-                    "Change"
+                a.button.small href=(visit.link(&["topics", &topic, "settings", key])) aria-label={ "Edit " (key) } {
+                    "Edit"
                 }
             }
         });
     }
     let summary = match configs.iter().filter(|config| config.effective.source == ConfigSource::Topic).count() {
-        0 => "The topic has no settings of its own: all come from the cluster.".to_owned(),
-        own => format!("The topic has {} of its own. The others come from the cluster.", counted(own, "setting")),
+        0 => "The topic has no overrides. All settings are inherited from the cluster.".to_owned(),
+        own => format!("The topic overrides {}. The rest are inherited from the cluster.", counted(own, "setting")),
     };
     topic_page(&visit, &topic, "settings").summary(html! { (summary) }).body(table.render(&visit)).show()
 }
@@ -44,15 +44,16 @@ pub(super) async fn of_topic(visit: Visit) -> PageOutcome {
 pub(super) async fn of_broker(visit: Visit) -> PageOutcome {
     let (id, brokers) = (&visit.parameters[0], visit.client().describe_cluster().await?.brokers);
     let broker = brokers.iter().find(|broker| id.parse().map(BrokerId) == Ok(broker.id));
-    let broker = broker.ok_or_else(|| PageFailure::not_found(format!("No broker {id} is running")))?;
+    let broker =
+        broker.ok_or_else(|| PageFailure::not_found(format!("Broker {id} does not exist or is not running")))?;
     let configs = described(&visit, &ConfigResource::Broker(broker.id)).await?;
     let changed = configs.iter().filter(|config| config.effective.source != ConfigSource::Default).count();
     let how = html! {
-        p.muted { "A static value is one that the broker was started with. Many can be changed while it runs:" }
+        p.muted { "Static values are set at broker startup. Many settings can be changed without a restart:" }
         (command(&format!("ottla configs set --broker {} KEY=VALUE", broker.id)))
     };
     ConsolePage::new(MenuEntry::OVERVIEW, format!("Broker {}", broker.id))
-        .summary(html! { "It differs from the defaults in " (counted(changed, "setting")) "." })
+        .summary(html! { "This broker overrides the default for " (counted(changed, "setting")) "." })
         .body(html! { (listing(&configs, broker_row).render(&visit)) (how) })
         .show()
 }
@@ -68,7 +69,7 @@ pub(super) async fn change(visit: Visit) -> PageOutcome {
     let value = match visit.exact("value") {
         _ if visit.flag("reset") => None,
         Some(value) => Some(value.trim().to_owned()),
-        None => return Err(PageFailure::invalid("The form has no value")),
+        None => return Err(PageFailure::invalid("A value is required")),
     };
     let changes = [ConfigChange { name: key.clone(), value: value.clone() }];
     if let Err(error) = client.alter_configs(&of, &changes, false).await {
@@ -79,14 +80,14 @@ pub(super) async fn change(visit: Visit) -> PageOutcome {
         Ok(configs.iter().filter(|now| now.effective.name == *key).all(|now| own_value(now) == value.as_deref()))
     })
     .await;
-    let notice = if value.is_some() { format!("Changed {key}") } else { format!("Reset {key}") };
+    let notice = if value.is_some() { format!("Updated {key}") } else { format!("Reset {key}") };
     PageAnswer::done(visit.link(&["topics", &topic, "settings"]), notice)
 }
 
 /// The settings of a resource, by their source; within one, the common first and those without effect last.
 async fn described(visit: &Visit, of: &ConfigResource) -> Result<Vec<ConfigDescription>, PageFailure> {
     let configs = visit.client().describe_configs(of).await?;
-    let mut configs = configs.ok_or_else(|| PageFailure::not_found(format!("There is no {of}")))?;
+    let mut configs = configs.ok_or_else(|| PageFailure::not_found(format!("Could not find {of}")))?;
     configs.sort_by_cached_key(|ConfigDescription { effective: ConfigValue { name, source, .. }, .. }| {
         let row = topic_row(name).or_else(|| broker_row(name));
         let is_ignored = row.is_some_and(|row| matches!(row.honoured, Honoured::Ignored(_)));
@@ -99,7 +100,7 @@ async fn named_setting(visit: &Visit) -> Result<(String, ConfigDescription), Pag
     let (topic, key) = (named_topic(visit).await?.name, &visit.parameters[1]);
     let configs = described(visit, &ConfigResource::Topic(topic.clone())).await?;
     let config = configs.into_iter().find(|config| config.effective.name == *key);
-    Ok((topic, config.ok_or_else(|| PageFailure::not_found(format!("A topic has no setting {key}")))?))
+    Ok((topic, config.ok_or_else(|| PageFailure::not_found(format!("Unknown topic setting {key}")))?))
 }
 
 fn listing(configs: &[ConfigDescription], row_of: RowOfSetting) -> Listing<'_, ConfigDescription> {
@@ -124,22 +125,21 @@ fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
     let (key, row) = (&config.effective.name, topic_row(&config.effective.name));
     let (current, caveat) =
         (config.effective.value.as_deref().unwrap_or_default(), row.map(caveat).unwrap_or_default());
-    let hint =
-        config.effective.meaning().map(|meaning| format!("The present value means {meaning}.")).unwrap_or_default();
-    let sources = Listing::titled("Sources, the strongest first", &config.synonyms)
+    let hint = config.effective.meaning().map(|meaning| format!("Current value: {meaning}.")).unwrap_or_default();
+    let sources = Listing::titled("Sources, in order of precedence", &config.synonyms)
         .column("Source", |it| source(it.source))
         .column("Setting", |it| html! { span.mono { (name(&it.name)) } })
         .column("Value", value)
-        .or_else(html! { p.muted.padded { "Nothing sets it, so it has its default." } });
+        .or_else(html! { p.muted.padded { "Not set. The default applies." } });
     let body = html! {
         @if key.starts_with("retention.") || key == "cleanup.policy" {
-            (banner(Tone::Warn, "Records that the new value no longer keeps are deleted within minutes", html! {}))
+            (banner(Tone::Warn, "Records that the new value does not retain will be deleted within minutes", html! {}))
         }
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             (field(visit, "value", "Value").initial(current).hint(&hint).text())
             div.row {
                 button.primary { "Save" }
-                @if own_value(config).is_some() { button name="reset" value="true" { "Reset to the next source" } }
+                @if own_value(config).is_some() { button name="reset" value="true" { "Remove override" } }
                 a.button href=(visit.link(&["topics", topic, "settings"])) { "Cancel" }
             }
         } } }
@@ -177,6 +177,6 @@ fn caveat(row: &SettingRow) -> String {
     match row.honoured {
         Honoured::Yes => String::new(),
         Honoured::Partly(what) => format!("In Ottla: {what}."),
-        Honoured::Ignored(why) => format!("It has no effect in Ottla: {why}."),
+        Honoured::Ignored(why) => format!("Has no effect in Ottla: {why}."),
     }
 }

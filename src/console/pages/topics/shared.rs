@@ -17,7 +17,7 @@ const SEEN_PAUSE: Duration = Duration::from_millis(20);
 
 /// The title and the tabs of a topic's pages; `current` is the last segment of the tab's path.
 pub(in crate::pages) fn topic_page(visit: &Visit, topic: &str, current: &str) -> ConsolePage {
-    let tabs = [("Partitions", ""), ("Records", "records"), ("Settings", "settings"), ("Activity", "activity")];
+    let tabs = [("Partitions", ""), ("Messages", "records"), ("Settings", "settings"), ("Activity", "activity")];
     tabs.into_iter().fold(ConsolePage::new(MenuEntry::TOPICS, topic), |page, (tab, path)| {
         let link = if path.is_empty() { visit.topic_link(topic) } else { visit.link(&["topics", topic, path]) };
         page.tab(tab, link, path == current)
@@ -62,7 +62,9 @@ pub(super) fn may(visit: &Visit, operation: Operation, topic: &str) -> bool {
 pub(super) fn missing_loads(outcome: Result<&[SilentNode], &ClientError>) -> Markup {
     match outcome {
         Ok(silent) => silent_nodes(silent),
-        Err(error) => banner(Tone::Warn, "Sizes and rates are missing", html! { p { (name(&error.to_string())) } }),
+        Err(error) => {
+            banner(Tone::Warn, "Could not load sizes and throughput", html! { p { (name(&error.to_string())) } })
+        }
     }
 }
 
@@ -81,5 +83,5 @@ pub(super) fn byte_rate(bytes_per_s: f64) -> Markup {
 }
 
 fn no_such_topic(topic: &str) -> PageFailure {
-    PageFailure::not_found(format!("There is no topic {topic}"))
+    PageFailure::not_found(format!("Topic {topic} not found"))
 }
