@@ -1,6 +1,6 @@
-# Three nodes, each voter and broker, as scripts/cluster starts them without containers:
+# Three combined broker and controller nodes, like scripts/cluster but in containers:
 #   docker compose -f docker/compose.yaml up --build
-# Clients on this machine: localhost:19092,localhost:29092,localhost:39092; in the network of the containers: ottla-1:9092,...
+# Clients on this machine: localhost:19092,localhost:29092,localhost:39092; on the container network: ottla-1:9092,...
 # The console: http://localhost:19480, 29480 and 39480.
 # The schema registry: http://localhost:18081, 28081 and 38081. The REST proxy: http://localhost:18082, 28082 and 38082.
 name: ottla

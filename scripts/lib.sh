@@ -33,7 +33,7 @@ could_not_run() {
 changed_files() {
   local base
   base=$(git -C "$root" merge-base HEAD main 2>/dev/null || git -C "$root" merge-base HEAD origin/main 2>/dev/null) ||
-    die "cannot find where this branch left main: fetch main with its history"
+    die "cannot find the merge base with main: fetch main with its history"
   git -C "$root" diff --name-only --no-renames "$base"
   git -C "$root" ls-files --others --exclude-standard
 }
@@ -49,14 +49,14 @@ have_libclang() {
 # Installs the Debian packages that are named, as root or through sudo. Without apt it says what is missing.
 install_packages() {
   [ $# -gt 0 ] || return 0
-  have apt-get || die "please install what these Debian packages stand for, then run this again: $*"
+  have apt-get || die "please install the equivalents of these Debian packages, then run this again: $*"
   local as_root=()
   if [ "$(id -u)" != 0 ]; then
     have sudo || die "please install as root, then run this again: apt-get install $*"
     as_root=(sudo)
   fi
   say "installing: $*"
-  "${as_root[@]}" apt-get update -qq >&2 || say "apt-get update failed; trying with the package lists that are here"
+  "${as_root[@]}" apt-get update -qq >&2 || say "apt-get update failed; using the existing package lists"
   "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" >&2
 }
 
@@ -86,13 +86,13 @@ need_rust() {
   wanted=$(rust_version)
   if ! have cargo && [ -x "$HOME/.cargo/bin/cargo" ]; then PATH=$HOME/.cargo/bin:$PATH; fi
   if ! have cargo || ! have rustc; then
-    die "Rust $wanted or newer is needed and was not found.
+    die "Rust $wanted or newer is required but was not found.
   Get it from https://rustup.rs (no root needed), or on Debian 13: apt-get install rustup && rustup default stable
   Then open a new shell and run this again."
   fi
   have_now=$(rustc --version | cut -d' ' -f2)
   if [ "$(printf '%s\n' "$wanted" "${have_now%%-*}" | sort -V | head -n 1)" != "$wanted" ]; then
-    die "Rust $wanted or newer is needed, this is $have_now. With rustup: rustup update stable"
+    die "Rust $wanted or newer is required, found $have_now. With rustup: rustup update stable"
   fi
   keep_rocksdb
 }
@@ -141,7 +141,7 @@ need_prometheus() {
   apt+=(-o "APT::Sandbox::User=$(id -un)")
   (
     cd "$folder/package" || exit 1
-    "${apt[@]}" update || say "apt-get update failed; trying with the package lists that it has fetched"
+    "${apt[@]}" update || say "apt-get update failed; using the package lists fetched so far"
     # From Debian 13 on, promtool is a package of its own.
     "${apt[@]}" download prometheus && { "${apt[@]}" download promtool 2>/dev/null || true; } &&
       for package in ./*.deb; do dpkg-deb -x "$package" .; done &&
@@ -156,7 +156,7 @@ keep_rocksdb() {
   local crate=$root/scripts/rocksdb sum
   sum=$(cat "$crate/lib.rs" "$crate/c++" | sha256 - | head -c 8)
   if grep -q "^version = \".*+$sum\"" "$crate/Cargo.toml"; then
-    touch -t 200001010000 "$crate"/* || say "RocksDB is compiled again, because $crate cannot be written"
+    touch -t 200001010000 "$crate"/* || say "RocksDB will be recompiled, because $crate is not writable"
   else
     say "$crate has changed: give it a version that ends with +$sum"
   fi

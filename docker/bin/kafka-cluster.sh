@@ -2,7 +2,7 @@
 # Kafka's tool of this name, as far as health checks call it: kafka-cluster.sh cluster-id --bootstrap-server HOST:PORT
 set -euo pipefail
 if [ "${1:-}" != cluster-id ]; then
-  echo "kafka-cluster.sh ${1:-}: only cluster-id works without Java" >&2
+  echo "kafka-cluster.sh ${1:-}: only cluster-id is supported without Java" >&2
   exit 1
 fi
 exec "${OTTLA_BIN:-$(command -v ottla || echo "$(dirname "$(readlink -f "$0")")/ottla")}" "$@"

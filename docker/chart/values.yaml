@@ -1,99 +1,99 @@
-# The values of the chart, with their defaults: three durable nodes with console and schema registry.
-# docs/operate/kubernetes.md in Ottla's repository explains them. values.schema.json refuses every other key.
+# Default values: three nodes with persistent volumes, the console and the schema registry.
+# See docs/operate/kubernetes.md in the Ottla repository. values.schema.json rejects unknown keys.
 
-# The image is not published: build it (docs/operate/image.md), push it to your registry, and name it here.
+# The image is not published: build it (docs/operate/image.md), push it to your registry, and set it here.
 image:
   repository: ottla
-  # Empty: the version of the chart. It may end in @sha256:….
+  # Defaults to the chart version. May end in @sha256:….
   tag: ""
   pullPolicy: IfNotPresent
-  # Names of Secrets.
+  # Names of image pull Secrets.
   pullSecrets: []
 
-# The number of brokers. Changing it restarts no pod. Before it is lowered, a hook drains the brokers that go.
+# The number of brokers. Scaling does not restart pods. Before a scale-down, a hook drains the brokers to be removed.
 replicas: 3
 
 controllers:
-  # The number of voters: 1, 3, 5 or 7. The first brokers are also controllers, the others are brokers only.
+  # The number of voters: 1, 3, 5 or 7. The first brokers also act as controllers; the rest are brokers only.
   count: 3
-  # True: the controllers are pods of their own. It cannot be changed later.
+  # Run the controllers in dedicated pods. Cannot be changed after installation.
   separate: false
-  # These two count for separate controllers only.
+  # resources and volumeSize apply only to separate controllers.
   resources:
     requests: {cpu: 100m, memory: 512Mi}
     limits: {memory: 512Mi}
   volumeSize: 4Gi
 
-# Replicas of new topics, internal ones too. 0 means 3, or 1 if controllers.count is 1.
-# From 3 on, a new cluster has min.insync.replicas=2.
+# The replication factor for new topics, including internal ones. 0 means 3, or 1 if controllers.count is 1.
+# With 3 or more, a new cluster gets min.insync.replicas=2.
 replicationFactor: 0
 
-# The controller fills new brokers and keeps replicas and leaders even. `config` takes the other ottla.balance.* keys.
+# Automatically balance replicas and leaders, including onto new brokers. Set other ottla.balance.* keys in `config`.
 balancing:
   enabled: true
 
-# Settings of server.properties, for all nodes. A change restarts one pod after the other.
+# server.properties settings for all nodes. A change triggers a rolling restart.
 #   num.partitions: 6
 #   auto.create.topics.enable: false
 config: {}
 
-# Empty: derived from the namespace and the name, so that the volumes of an earlier install fit.
+# By default, derived from the namespace and name, so that a reinstall can reuse the existing volumes.
 clusterId: ""
 
-# The volume of each broker. Kubernetes refuses a later change; the manual says how to grow volumes.
+# Each broker's volume. Kubernetes rejects later changes; see the manual for how to expand volumes.
 persistence:
   size: 20Gi
-  # Empty: the default class.
+  # Leave empty to use the default StorageClass.
   storageClass: ""
 
-# Of each broker. It sizes its buffers and caches by the memory limit, which should be 256Mi or more.
+# Resources per broker. Buffers and caches are sized from the memory limit, which should be at least 256Mi.
 resources:
   requests: {cpu: 250m, memory: 1Gi}
   limits: {memory: 1Gi}
 
-# Each of these three has a Service, and demands the TLS and the login of the Kafka listener.
+# The console, registry and REST proxy each get a Service, with the same TLS and authentication as the Kafka listener.
 console:
   enabled: true
-  # Its address behind your Ingress or proxy, such as https://ops.example.com/kafka.
+  # The console's public URL behind your Ingress or proxy, such as https://ops.example.com/kafka.
   url: ""
 registry:
   enabled: true
 restProxy:
   enabled: false
 
-# TLS on every listener. A renewed certificate needs no restart.
+# TLS on all listeners. Renewed certificates are loaded without a restart.
 tls:
   enabled: false
   # Either a Secret with tls.key, tls.crt and ca.crt,
   existingSecret: ""
-  # or an issuer of cert-manager that gives ca.crt, too.
+  # or a cert-manager issuer that also provides ca.crt.
   certManager:
     issuerRef:
       name: ""
       kind: Issuer
       group: cert-manager.io
-    # Beside the names of the pods, the Services and external.host.
+    # In addition to the pod names, the Service names and external.host.
     extraDnsNames: []
-  # True: every client must show a certificate that ca.crt has signed.
+  # Require every client to present a certificate signed by ca.crt (mutual TLS).
   clientAuth: false
 
-# A login on every listener. The chart draws no password, because it would be another one each time it is rendered.
+# SASL authentication on all listeners. The chart does not generate passwords, as they would change on every render.
 sasl:
   enabled: false
-  # For clients: SCRAM-SHA-512, SCRAM-SHA-256, PLAIN.
+  # Mechanisms for clients: SCRAM-SHA-512, SCRAM-SHA-256, PLAIN.
   mechanisms: [SCRAM-SHA-512, SCRAM-SHA-256]
   # - name: alice
   #   password: …
   users: []
-  # Of the user ottla-node, as which nodes and hooks log in.
+  # The password of the ottla-node user, which nodes and hooks authenticate as.
   nodePassword: ""
-  # In place of all passwords here: a Secret with a key for each user, and the key ottla-node.
+  # Instead of inline passwords: a Secret with one key per user, plus the key ottla-node.
   existingSecret: ""
 
-# True: a user may do only what ACLs and roles allow. It needs sasl.enabled.
+# Restrict users to what ACLs and roles allow. Requires sasl.enabled.
 acls:
   enabled: false
-  # Names of users who may do everything.
+  # Names of users with full access.
   superUsers: []
 
 # A listener for clients outside Kubernetes, with one Service for each broker.
@@ -101,25 +101,25 @@ external:
   enabled: false
   # LoadBalancer, NodePort, or ClusterIP for a gateway or `kubectl port-forward`.
   type: LoadBalancer
-  # What clients are told. {id} is the broker's id, and {nodeIP} the address of its machine: kafka-{id}.example.com.
+  # The advertised host, such as kafka-{id}.example.com. {id} is the broker ID, {nodeIP} its Kubernetes node's IP.
   host: ""
-  # Brokers that share a host, and all behind a NodePort, add their id to it. 0 means 9095, or 30090 for NodePort.
+  # With a shared host or NodePort, each broker adds its ID to this port. 0 means 9095, or 30090 for NodePort.
   port: 0
-  # Of each Service. {id} counts here, too.
+  # Annotations for each Service. {id} is substituted here too.
   annotations: {}
-  # Local keeps the address of the client, for ACLs and quotas by host.
+  # Local preserves the client's IP address, for host-based ACLs and quotas.
   externalTrafficPolicy: Cluster
   loadBalancerSourceRanges: []
 
-# True: the zone of a broker's machine is its broker.rack, and the voters must be spread over the zones.
-# Pods need the label topology.kubernetes.io/zone, which Kubernetes gives them from 1.35 on.
+# Set broker.rack to the zone of each broker's Kubernetes node, and require the voters to be spread across zones.
+# Pods need the label topology.kubernetes.io/zone, which Kubernetes 1.35 and later add.
 zones:
   enabled: false
 
-# Brokers avoid each other's machines. True: a broker waits until it has a machine of its own. So do controllers.
+# Require (not just prefer) a separate Kubernetes node for each broker, and likewise for each controller.
 onePodPerMachine: false
 
-# The first two need the Prometheus Operator. `labels` are those by which Prometheus or Grafana finds the object.
+# podMonitor and rules require the Prometheus Operator. Prometheus and Grafana discover the objects by their `labels`.
 monitoring:
   podMonitor:
     enabled: false
@@ -127,29 +127,29 @@ monitoring:
     labels: {}
   rules:
     enabled: false
-    # Names of alerts that are left out, such as OttlaConsumerLag.
+    # Names of alerts to exclude, such as OttlaConsumerLag.
     without: []
     labels: {}
   dashboard:
     enabled: false
     labels: {grafana_dashboard: "1"}
 
-# Only the pods of this release reach the ports between nodes.
+# Restrict the inter-node ports to the pods of this release.
 networkPolicy:
   enabled: true
-  # Who reaches Kafka's port, the console, the registry and the proxy, as `from` of a NetworkPolicy. Empty: all.
+  # NetworkPolicy `from` peers allowed to reach the Kafka port, console, registry and REST proxy. Empty allows all.
   clients: []
 
 hooks:
-  # False: nothing is checked before an upgrade, and lowering `replicas` stops brokers with their data on them.
+  # If false, pre-upgrade checks are skipped, and lowering `replicas` stops brokers without draining them.
   drain: true
   resources:
     requests: {cpu: 50m, memory: 64Mi}
     limits: {memory: 512Mi}
-  # For example to keep the sidecar of a service mesh out.
+  # Labels for hook pods, for example to disable service mesh sidecar injection.
   podLabels: {}
 
-# These meet the level "restricted". For OpenShift, set runAsUser, runAsGroup and fsGroup to null.
+# These meet the "restricted" Pod Security Standard. For OpenShift, set runAsUser, runAsGroup and fsGroup to null.
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000
@@ -162,13 +162,13 @@ securityContext:
   readOnlyRootFilesystem: true
   capabilities: {drop: [ALL]}
 
-# As in a pod's spec, for all pods.
+# Standard pod spec fields, applied to all pods.
 nodeSelector: {}
 tolerations: []
 priorityClassName: ""
 serviceAccountName: ""
 
-# As in a pod's spec, for brokers and controllers. `affinity` is laid over the chart's own.
+# Applied to broker and controller pods. `affinity` is merged over the chart's default.
 affinity: {}
 podLabels: {}
 podAnnotations: {}
@@ -176,6 +176,6 @@ extraEnv: []
 extraVolumes: []
 extraVolumeMounts: []
 
-# Empty: objects are named RELEASE-ottla, or RELEASE if that contains "ottla".
+# By default, objects are named RELEASE-ottla, or RELEASE if that contains "ottla".
 fullnameOverride: ""
 clusterDomain: cluster.local

@@ -52,10 +52,10 @@ def folder(work: Path, _: Report) -> None:
     (output / "other.tgz").write_text("old")
     (output / "SHA256SUMS").write_text(f"{hashlib.sha256(b'old').hexdigest()}  other.tgz\n")
     refused = make_release(small, output)
-    assert refused.returncode == 1 and "other.tgz is no part of an earlier release" in refused.stderr, refused
+    assert refused.returncode == 1 and "other.tgz is not part of an earlier release" in refused.stderr, refused
     (output / "other.tgz").rename(output / "ottla-0.0.1.tgz")
     refused = make_release(small, output)
-    assert refused.returncode == 1 and "ottla-0.0.1.tgz is no part of an earlier release" in refused.stderr, refused
+    assert refused.returncode == 1 and "ottla-0.0.1.tgz is not part of an earlier release" in refused.stderr, refused
     (output / "SHA256SUMS").write_text(f"{hashlib.sha256(b'old').hexdigest()}  ottla-0.0.1.tgz\n")
     failed = make_release(script, output)
     assert (failed.returncode, failed.stdout) == (1, "") and "dpkg-shlibdeps" in failed.stderr, failed

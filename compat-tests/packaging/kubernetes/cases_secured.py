@@ -38,7 +38,7 @@ def secured(work: Path, report: Report) -> None:
                         host = f"{NAME}-{number}.{release.host('-headless')}"
                         until(f"{host}:{port} has the new certificate", lambda: shown(work, host, port) == renewed)
             traffic.check()
-            assert "could not talk to the others" in release.refused_upgrade(tls={"enabled": False})
+            assert "could not connect to the others" in release.refused_upgrade(tls={"enabled": False})
             release.upgrade(replicas=3)
             traffic.await_even(range(3))
             with release.at_most_down(1):

@@ -53,12 +53,12 @@ MISTAKES: list[tuple[Object, str]] = [
     ({"sasl": {"mechanisms": ["GSSAPI"]}}, "/sasl/mechanisms"),
     ({"external": {"type": "Ingress"}}, "/external/type"),
     ({"replicas": 2}, "less than controllers.count"),
-    ({"replicationFactor": 4}, "too few brokers"),
+    ({"replicationFactor": 4}, "less than replicationFactor"),
     ({"tls": {"enabled": True}}, "tls.existingSecret"),
     ({"sasl": {"enabled": True}}, "sasl.nodePassword"),
     ({"acls": {"enabled": True}}, "sasl.enabled"),
-    ({"external": {"enabled": True, "host": "kafka.example.com"}}, "needs {id}"),
-    ({"config": {"node.id": 7}}, "config has node.id"),
+    ({"external": {"enabled": True, "host": "kafka.example.com"}}, "must contain {id}"),
+    ({"config": {"node.id": 7}}, "config sets node.id"),
 ]
 # The kinds of cert-manager and of the Prometheus Operator. The server takes any content of these.
 FOREIGN_KINDS = {"Certificate": "cert-manager.io", "PodMonitor": "monitoring.coreos.com",

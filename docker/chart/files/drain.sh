@@ -13,13 +13,13 @@ running() { cat "/etc/ottla/$1"; }
 [ -e /etc/ottla/replicas ] || { echo "Nothing is installed yet."; exit 0; }
 
 [ "$(running controllers.separate)" = "$SEPARATE" ] ||
-  refuse "controllers.separate cannot be changed: the new controllers would not have the cluster's metadata."
+  refuse "controllers.separate cannot be changed: the new controllers would not have the cluster metadata."
 [ "$(running protocol)" = "$PROTOCOL" ] ||
-  refuse "tls.enabled, tls.clientAuth and sasl.enabled change $(running protocol) to $PROTOCOL, and a restarted" \
-    "node could not talk to the others. Uninstall the release and install it with the new values. The data stays."
+  refuse "tls.enabled, tls.clientAuth and sasl.enabled would change $(running protocol) to $PROTOCOL, so restarted" \
+    "nodes could not connect to the others. Uninstall the release and reinstall it with the new values. Data is kept."
 if ((VOTERS < $(running controllers.count))) && [[ $SEPARATE = false && $REPLICAS != "$VOTERS" ]]; then
   refuse "controllers.count can be lowered from $(running controllers.count) to $VOTERS only together with" \
-    "replicas=$VOTERS: a voter is removed with its broker."
+    "replicas=$VOTERS: a voter is removed together with its broker."
 fi
 
 # DNS also knows the pods that `kubectl scale` has added.
@@ -31,7 +31,7 @@ done
 if [ "$SEPARATE" = true ]; then
   for ((id = VOTERS; id < $(running controllers.count); id++)); do leaving+=("$((1000 + id))"); done
 fi
-[ ${#leaving[@]} -gt 0 ] || { echo "No node leaves."; exit 0; }
+[ ${#leaving[@]} -gt 0 ] || { echo "No nodes to remove."; exit 0; }
 
 # shellcheck source=passwords.sh
 source /etc/ottla/passwords.sh

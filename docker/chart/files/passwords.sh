@@ -12,7 +12,7 @@ password_of() {
   [ ! -e "$passwords/$1" ] || password=$(<"$passwords/$1")
   password=${password%$'\r'}
   [[ -n $password && $password != *[$'\r\n']* ]] ||
-    die "The Secret with the passwords (sasl.existingSecret) needs a key $1, with one line in it."
+    die "The password Secret (sasl.existingSecret) must have a key $1 with a single-line value."
   printf '%s' "$password"
 }
 

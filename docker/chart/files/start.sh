@@ -16,8 +16,8 @@ if [ -n "${EXTERNAL_HOST:-}" ]; then
 fi
 
 if [[ -v ZONE && -z $ZONE ]]; then
-  die "zones.enabled is set, and this pod has no label topology.kubernetes.io/zone." \
-    "Kubernetes copies it from the pod's machine, from version 1.35 on."
+  die "zones.enabled is set, but this pod has no topology.kubernetes.io/zone label." \
+    "Kubernetes 1.35 and later copy it from the pod's Kubernetes node."
 fi
 
 exec ottla start --config "$settings"

@@ -8,7 +8,7 @@ source /etc/ottla/passwords.sh
 for user in "$@"; do
   password_of "$user" >/run/ottla/password
   until ottla users set "$user" --password-file /run/ottla/password; do
-    ((SECONDS < 900)) || die "The password of $user (sasl.users) could not be set for 15 minutes."
+    ((SECONDS < 900)) || die "Timed out after 15 minutes setting the password for $user (sasl.users)."
     sleep 2
   done
 done

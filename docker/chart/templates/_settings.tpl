@@ -13,7 +13,7 @@ ${pod:NAME} is a variable of the pod or of start.sh, and ${mount:FOLDER:FILE} th
 {{- $others := list "broker.id" "controller.quorum.voters" "log.dir" "security.inter.broker.protocol" -}}
 {{- range $key, $_ := omit $given "config.providers" -}}
   {{- if or (hasKey $ofBoth $key) (has $key $others) -}}
-    {{- fail (print "config has " $key ", which the chart derives from its other values: set those instead.") -}}
+    {{- fail (print "config sets " $key ", which the chart derives from other values: set those instead.") -}}
   {{- end -}}
 {{- end -}}
 {{- with get $given "config.providers" }}{{ $_ := set $own "config.providers" (print "pod,mount," .) }}{{ end -}}
@@ -188,9 +188,9 @@ reads every number of a file as a float, which it would print as 1e+06.
   {{- if kindIs "map" $value -}}
     {{- include "ottla.flatten" (list $flat (print $key ".") $value) -}}
   {{- else if hasKey $flat $key -}}
-    {{- fail (print "config has " $key " twice, as one key and nested. With --set, write \\. for each of its dots.") -}}
+    {{- fail (print "config sets " $key " twice, as a flat and a nested key. With --set, escape dots as \\.") -}}
   {{- else if and (kindIs "float64" $value) (or (gt $value 9e15) (lt $value -9e15)) -}}
-    {{- fail (print "config has a number for " $key " that Helm would round: put it in quotes.") -}}
+    {{- fail (print "config sets " $key " to a number that Helm would round: put it in quotes.") -}}
   {{- else if not (kindIs "invalid" $value) -}}
     {{- $texts := list -}}
     {{- range kindIs "slice" $value | ternary $value (list $value) -}}

@@ -4,7 +4,7 @@ Scraping, alerts and the dashboard. files/alerts.yml and files/dashboard.json ar
 */ -}}
 {{- $monitoring := .Values.monitoring -}}
 {{- $job := include "ottla.job" . -}}
-{{- $noLink := " is no link to the file in docs/: clone with core.symlinks=true, or use a packaged chart." -}}
+{{- $noLink := " is not a symlink to the file in docs/: clone with core.symlinks=true, or use a packaged chart." -}}
 
 {{- if $monitoring.podMonitor.enabled }}
 ---
@@ -34,13 +34,13 @@ spec:
   {{- if contains "node_filesystem_avail_bytes" .expr }}
     {{- $ofKubelet := printf "kubelet_volume_stats_available_bytes{%s}" $claims }}
     {{- $_ := set . "expr" (regexReplaceAllLiteral "node_filesystem_avail_bytes[{][^}]*[}]" .expr $ofKubelet) }}
-    {{- $_ := set .annotations "description" "The volume is full within a day. Grow it, or add brokers." }}
+    {{- $_ := set .annotations "description" "The volume will be full within a day. Expand it, or add brokers." }}
   {{- end }}
   {{- if not (has .alert $unknown) }}{{ $rules = append $rules . }}{{ end }}
   {{- $unknown = without $unknown .alert }}
 {{- end }}
 {{- with $unknown }}
-  {{- fail (print "monitoring.rules.without has " (join ", " .) ", and there is no such alert.") }}
+  {{- fail (print "monitoring.rules.without lists " (join ", " .) ": no such alert.") }}
 {{- end }}
 ---
 apiVersion: monitoring.coreos.com/v1

@@ -13,7 +13,7 @@ function faultsAt(url) {
   /** @type {(route: string, fields: object, options?: Record<string, any>) => Promise<any>} */
   const post = async (route, fields, options = {}) => {
     if (typeof options !== "object") {
-      throw new TypeError(`options are an object, such as { count: 2 } or { abrupt: true }, not ${options}`);
+      throw new TypeError(`options must be an object, such as { count: 2 } or { abrupt: true }, not ${options}`);
     }
     const { clientId, ...others } = options ?? {};
     return ask("POST", `${url}/faults/${route}`, JSON.stringify({ client_id: clientId, ...others, ...fields }));
@@ -33,9 +33,9 @@ function faultsAt(url) {
     clear: () => ask("DELETE", `${url}/faults`),
     state,
     async hits(fault) {
-      if (fault?.id === undefined) throw new TypeError("hits() takes a fault, as `await faults.error(…)` gives it");
+      if (fault?.id === undefined) throw new TypeError("hits() expects a fault, as from `await faults.error(…)`");
       const current = (await state()).faults.find(({ id }) => id === fault.id);
-      if (!current) throw new OttlaError(`fault ${fault.id} was cleared; ask for its hits before clear()`);
+      if (!current) throw new OttlaError(`fault ${fault.id} was cleared; call hits() before clear()`);
       return current.hits;
     },
   };
@@ -48,7 +48,7 @@ async function ask(method, url, body) {
     response = await send(method, url, body);
     answer = inCamelCase(await json(response));
   } catch (error) {
-    throw new OttlaError(`ottla dev does not answer at ${url}: ${error}`);
+    throw new OttlaError(`ottla dev is not responding at ${url}: ${error}`);
   }
   if (Number(response.statusCode) >= 300) throw new OttlaError(answer.message);
   return answer;

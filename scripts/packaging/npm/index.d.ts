@@ -1,4 +1,4 @@
-// The types and the documentation of the package. They need TypeScript 5.2 or later.
+// Type declarations and API documentation. Requires TypeScript 5.2 or later.
 /// <reference lib="esnext.disposable" />
 
 /** Starts a broker on free ports, and resolves when it is ready. Rejects with `OttlaError` if it does not start. */
@@ -7,21 +7,21 @@ export function start(options?: StartOptions): Promise<Broker>;
 export interface StartOptions {
   /** Topics to create, each as "NAME" or "NAME:PARTITIONS". */
   topics?: readonly string[];
-  /** The size of the cluster. Default: 1. */
+  /** The number of nodes. Default: 1. */
   nodes?: number;
   /** Settings as in server.properties. */
   settings?: Readonly<Record<string, string | number | boolean>>;
-  /** The path of a server.properties. */
+  /** The path of a server.properties file. */
   config?: string;
-  /** How long the start may take. Default: 30,000. */
+  /** The startup timeout in milliseconds. Default: 30,000. */
   timeoutMs?: number;
 }
 
-/** One node or a cluster. `stop`, the end of an `await using` block or of this process ends it. */
+/** A single node or a cluster. It stops on `stop`, at the end of an `await using` block, or when this process exits. */
 export interface Broker extends AsyncDisposable {
-  /** The addresses of all nodes with commas between them, for `bootstrap.servers`. */
+  /** The comma-separated addresses of all nodes, for `bootstrap.servers`. */
   readonly bootstrapServers: string;
-  /** The addresses of all nodes, as KafkaJS takes them. */
+  /** The addresses of all nodes, as an array for KafkaJS. */
   readonly brokers: string[];
   readonly registryUrl: string;
   readonly restUrl: string;
@@ -32,9 +32,9 @@ export interface Broker extends AsyncDisposable {
   readonly pid: number;
   readonly nodes: Node[];
   readonly faults: Faults;
-  /** What the broker has logged, also after its end: warnings and errors, or what OTTLA_LOG asks for. */
+  /** The broker's log, also available after it stops: warnings and errors, unless OTTLA_LOG sets another level. */
   log(): string;
-  /** Ends the broker and removes its data. A second call does nothing. */
+  /** Stops the broker and deletes its data. Further calls have no effect. */
   stop(): Promise<void>;
 }
 
@@ -45,44 +45,44 @@ export interface Node {
 }
 
 /**
- * Makes a broker misbehave. Each method resolves when its effect holds, or rejects with `OttlaError`.
- * `api` is Kafka's name of a request, such as "Produce".
+ * Injects faults into a broker. Each method resolves once it has taken effect, or rejects with `OttlaError`.
+ * `api` is a Kafka API name, such as "Produce".
  */
 export interface Faults {
-  /** Answers requests with an error, given by its name or number, and does not carry them out. */
+  /** Fails requests with an error, given by name or code, without processing them. */
   error(api: string, error: string | number, options?: FaultOptions & { topic?: string }): Promise<Fault>;
-  /** Carries requests out, and answers them `ms` milliseconds late. */
+  /** Processes requests, but delays the response by `ms` milliseconds. */
   delay(api: string, ms: number, options?: FaultOptions): Promise<Fault>;
-  /** Carries requests out, and closes their connection without an answer. */
+  /** Processes requests, then closes the connection without responding. */
   drop(api: string, options?: FaultOptions): Promise<Fault>;
-  /** Makes `node`, or else another in-sync replica, the leader of a partition (default: 0). Gives the new leader. */
+  /** Moves leadership of a partition (default: 0) to `node` or another in-sync replica. Resolves to the new leader. */
   moveLeader(topic: string, partition?: number, options?: { node?: number }): Promise<number>;
-  /** Stops a node: with a controlled shutdown, or if `abrupt` as a crash does. */
+  /** Stops a node with a controlled shutdown, or simulates a crash if `abrupt` is set. */
   stopNode(node: number, options?: { abrupt?: boolean }): Promise<State>;
-  /** Starts a stopped node, with its data and at its address. */
+  /** Restarts a stopped node with the same data and address. */
   startNode(node: number): Promise<State>;
-  /** Lets a node, or all of them, act as with a full disk. */
+  /** Simulates a full disk on one node, or on all nodes. */
   fillDisk(node?: number): Promise<State>;
-  /** Undoes `fillDisk` for a node, or for all of them. */
+  /** Undoes `fillDisk` on one node, or on all nodes. */
   freeDisk(node?: number): Promise<State>;
-  /** The faults and the nodes as they are now. */
+  /** The current state of all faults and nodes. */
   state(): Promise<State>;
-  /** How many requests a fault has met by now. */
+  /** The number of requests that a fault has affected so far. */
   hits(fault: Fault): Promise<number>;
   /** Removes all faults, frees all disks and starts all nodes. */
   clear(): Promise<State>;
 }
 
 export interface FaultOptions {
-  /** How many requests the fault meets; with null, all until `clear`. Default: 1. */
+  /** The number of requests to affect; null means all until `clear`. Default: 1. */
   count?: number | null;
   /** Only requests to this node. */
   node?: number;
-  /** Only requests of clients with this `client.id`. */
+  /** Only requests from clients with this `client.id`. */
   clientId?: string;
 }
 
-/** An error, a delay or a drop, as it was when the broker answered. It has met `hits` requests; `left` remain. */
+/** A snapshot of an error, delay or drop fault. It has affected `hits` requests; `left` remain. */
 export interface Fault {
   readonly id: number;
   readonly kind: "error" | "delay" | "drop";
@@ -96,17 +96,17 @@ export interface Fault {
   readonly hits: number;
 }
 
-/** All faults since the last `clear`, spent ones too, and all nodes. */
+/** All faults since the last `clear`, including exhausted ones, and all nodes. */
 export interface State {
   readonly faults: Fault[];
   readonly nodes: NodeState[];
 }
 
-/** Whether a node runs, and whether its disk is full. */
+/** Whether a node is running, and whether its disk is full. */
 export interface NodeState extends Node {
   readonly running: boolean;
   readonly diskFull: boolean;
 }
 
-/** The broker did not start, refused a fault, or does not answer. The message says why. */
+/** The broker failed to start, rejected a fault, or is not responding. The message gives the reason. */
 export class OttlaError extends Error {}

@@ -1,4 +1,4 @@
-// A throw-away broker and its addresses; index.d.ts documents them. This is CommonJS, which `import` takes too.
+// A temporary broker and its addresses; index.d.ts documents them. This is CommonJS, which `import` takes too.
 "use strict";
 
 const { OttlaError } = require("./error.js");
@@ -13,12 +13,12 @@ const DISPOSE = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");
 /** @param {import("./index.js").StartOptions} options */
 async function start(options = {}) {
   if (typeof options !== "object" || Array.isArray(options)) {
-    throw new TypeError('start() takes an object, such as { topics: ["orders:3"] }');
+    throw new TypeError('start() expects an object, such as { topics: ["orders:3"] }');
   }
   const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
-  if (unknown) throw new TypeError(`start() has no option ${unknown}; there are: ${OPTIONS.join(", ")}`);
+  if (unknown) throw new TypeError(`start() has no option ${unknown}; valid options: ${OPTIONS.join(", ")}`);
   const { topics = [], nodes = 1, settings = {}, config, timeoutMs = 30_000 } = options;
-  if (!Array.isArray(topics)) throw new TypeError('topics is an array, such as ["orders:3"]');
+  if (!Array.isArray(topics)) throw new TypeError('topics must be an array, such as ["orders:3"]');
 
   const flags = Object.entries(settings).map(([key, value]) => `--override=${key}=${value}`);
   if (config !== undefined) flags.push(`--config=${config}`);

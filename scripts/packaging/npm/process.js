@@ -34,7 +34,7 @@ class Process {
     });
     this.#ended = new Promise((resolve) => {
       this.#child.on("error", (error) => resolve(`${error.message}\n`));
-      this.#child.on("exit", (_code, signal) => resolve(signal ? `ottla dev was ended by signal ${signal}\n` : ""));
+      this.#child.on("exit", (_code, signal) => resolve(signal ? `ottla dev was killed by signal ${signal}\n` : ""));
     }).then((lastLine) => this.#cleanUp(lastLine));
   }
 

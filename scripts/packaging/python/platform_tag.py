@@ -30,8 +30,8 @@ def linux_tag(headers: str, machine: str) -> str:
     rare = ([name for name in libraries if not COMMON_LIBRARY.fullmatch(name)]
             or [name for name in versions if not COMMON_VERSION.fullmatch(name)])
     if rare:
-        print(f"the wheel is only for systems like this one, because the program needs {', '.join(rare)}; "
-              "scripts/packaging/program builds one for manylinux", file=sys.stderr)
+        print(f"the wheel is not portable, because the binary needs {', '.join(rare)}; "
+              "scripts/packaging/program builds a manylinux binary", file=sys.stderr)
         return f"linux_{machine}"
     glibc = max([17, *(int(name.split(".")[1]) for name in versions if name.startswith("GLIBC_"))])
     return f"manylinux_2_{glibc}_{machine}"
@@ -41,7 +41,7 @@ def macos_tag(commands: str, machine: str) -> str:
     """The tag for what `otool -l` prints."""
     found = re.search(r"(?:minos|LC_VERSION_MIN_MACOSX\s+cmdsize \d+\s+version) (\d+)\.(\d+)", commands)
     if not found:
-        raise SystemExit("otool -l does not say which macOS the program needs")
+        raise SystemExit("cannot find the binary's minimum macOS version in the output of otool -l")
     major, minor = int(found[1]), int(found[2])
     # From macOS 11 on, pip knows only whole versions.
     if major >= 11 and minor > 0:

@@ -1,10 +1,10 @@
-"""A throw-away broker for Apache Kafka clients, with faults on command.
+"""A temporary broker for Apache Kafka clients, with fault injection.
 
     with ottla.start("orders:3") as broker:
         producer = Producer({"bootstrap.servers": broker.bootstrap_servers})
         broker.faults.error("Produce", "NOT_LEADER_OR_FOLLOWER", count=2)
 
-In pytest, the fixtures `ottla_broker` and `ottla_shared_broker` give such a broker.
+In pytest, use the `ottla_broker` or `ottla_shared_broker` fixture.
 """
 
 from ._broker import Broker, Node, start

@@ -1,4 +1,4 @@
-"""The command `ottla`, also as `python -m ottla`: this process becomes the packed program."""
+"""The `ottla` command, also available as `python -m ottla`. It executes the bundled binary."""
 
 import os
 import sys

@@ -15,8 +15,8 @@ def start(*topics: str, nodes: int = 1, settings: Mapping[str, str | int | float
           config: str | os.PathLike[str] | None = None, timeout_s: float = 30) -> Broker:
     """Starts a broker on free ports, and returns when it is ready. Raises `OttlaError` if it does not start.
 
-    `topics` are created, each given as "NAME" or "NAME:PARTITIONS". `settings` are those of server.properties, and
-    `config` is such a file.
+    `topics` are the topics to create, each as "NAME" or "NAME:PARTITIONS". `settings` are server.properties settings,
+    and `config` is the path of a server.properties file.
     """
     arguments = [f"--nodes={nodes}"]
     if config is not None:
@@ -25,7 +25,7 @@ def start(*topics: str, nodes: int = 1, settings: Mapping[str, str | int | float
         arguments.append(f"--override={key}={str(value).lower() if isinstance(value, bool) else value}")
     for topic in topics:
         if not isinstance(topic, str):
-            raise TypeError(f'each topic is an argument of its own, as in start("orders:3", "payments"), not {topic!r}')
+            raise TypeError(f'pass each topic as a separate string, as in start("orders:3", "payments"), not {topic!r}')
     process = Process([*arguments, "--", *topics])
     try:
         return Broker(process, process.wait_until_ready(timeout_s))
@@ -43,7 +43,7 @@ class Node:
 
 
 class Broker:
-    """One node or a cluster, as `start` returns it. `stop`, the end of a `with` block or of this process ends it."""
+    """A single node or a cluster. It stops on `stop`, at the end of a `with` block, or when this process exits."""
 
     def __init__(self, process: Process, addresses: Mapping[str, Any]) -> None:
         self._process = process
@@ -59,11 +59,11 @@ class Broker:
         self.faults: Faults = Faults(self.faults_url)
 
     def log(self) -> str:
-        """What the broker has logged, also after its end: warnings and errors, or what OTTLA_LOG asks for."""
+        """The broker's log, also available after it stops: warnings and errors, unless OTTLA_LOG sets another level."""
         return self._process.log()
 
     def stop(self) -> None:
-        """Ends the broker and removes its data. A second call does nothing, nor does one in a forked child."""
+        """Stops the broker and deletes its data. Further calls, and calls from a forked child, have no effect."""
         self._process.stop()
 
     def __enter__(self) -> Broker:

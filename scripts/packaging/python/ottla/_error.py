@@ -2,4 +2,4 @@
 
 
 class OttlaError(Exception):
-    """The broker did not start, refused a fault, or does not answer. The message says why."""
+    """The broker failed to start, rejected a fault, or is not responding. The message gives the reason."""

@@ -16,7 +16,7 @@ REQUEST_TIMEOUT_S = 120
 
 @dataclass(frozen=True)
 class Fault:
-    """An error, a delay or a drop, as it was when the broker answered. It has met `hits` requests; `left` remain."""
+    """A snapshot of an error, delay or drop fault. It has affected `hits` requests; `left` remain."""
 
     id: int
     kind: Literal["error", "delay", "drop"]
@@ -32,7 +32,7 @@ class Fault:
 
 @dataclass(frozen=True)
 class NodeState:
-    """Whether a node runs, and whether its disk is full."""
+    """Whether a node is running, and whether its disk is full."""
 
     id: int
     address: str
@@ -42,17 +42,17 @@ class NodeState:
 
 @dataclass(frozen=True)
 class State:
-    """All faults since the last `clear`, spent ones too, and all nodes."""
+    """All faults since the last `clear`, including exhausted ones, and all nodes."""
 
     faults: list[Fault]
     nodes: list[NodeState]
 
 
 class Faults:
-    """Makes a broker misbehave. Each method returns when its effect holds, or raises `OttlaError`.
+    """Injects faults into a broker. Each method returns once it has taken effect, or raises `OttlaError`.
 
-    `api` is Kafka's name of a request, such as "Produce". A fault meets the next `count` such requests; with None, all
-    until `clear`. `topic`, `node` and `client_id` narrow it down.
+    `api` is a Kafka API name, such as "Produce". A fault affects the next `count` matching requests; None means all
+    until `clear`. `topic`, `node` and `client_id` restrict which requests match.
     """
 
     def __init__(self, url: str) -> None:
@@ -60,49 +60,49 @@ class Faults:
 
     def error(self, api: str, error: str | int, *, count: int | None = 1, topic: str | None = None,
               node: int | None = None, client_id: str | None = None) -> Fault:
-        """Answers requests with an error, given by its name or number, and does not carry them out."""
+        """Fails requests with an error, given by name or code, without processing them."""
         return Fault(**self._post("error", api=api, error=error, count=count, topic=topic, node=node,
                                   client_id=client_id))
 
     def delay(self, api: str, ms: int, *, count: int | None = 1, node: int | None = None,
               client_id: str | None = None) -> Fault:
-        """Carries requests out, and answers them `ms` milliseconds late."""
+        """Processes requests, but delays the response by `ms` milliseconds."""
         return Fault(**self._post("delay", api=api, ms=ms, count=count, node=node, client_id=client_id))
 
     def drop(self, api: str, *, count: int | None = 1, node: int | None = None, client_id: str | None = None) -> Fault:
-        """Carries requests out, and closes their connection without an answer."""
+        """Processes requests, then closes the connection without responding."""
         return Fault(**self._post("drop", api=api, count=count, node=node, client_id=client_id))
 
     def move_leader(self, topic: str, partition: int = 0, *, node: int | None = None) -> int:
-        """Makes `node`, or else another in-sync replica, the leader of a partition. Returns the new leader."""
+        """Moves leadership of a partition to `node`, or else to another in-sync replica. Returns the new leader."""
         return int(self._post("move-leader", topic=topic, partition=partition, node=node)["leader"])
 
     def stop_node(self, node: int, *, abrupt: bool = False) -> State:
-        """Stops a node: with a controlled shutdown, or if `abrupt` as a crash does."""
+        """Stops a node with a controlled shutdown, or simulates a crash if `abrupt` is set."""
         return _state(self._post("stop-node", node=node, abrupt=abrupt))
 
     def start_node(self, node: int) -> State:
-        """Starts a stopped node, with its data and at its address."""
+        """Restarts a stopped node with the same data and address."""
         return _state(self._post("start-node", node=node))
 
     def fill_disk(self, node: int | None = None) -> State:
-        """Lets a node, or all of them, act as with a full disk."""
+        """Simulates a full disk on one node, or on all nodes."""
         return _state(self._post("fill-disk", node=node))
 
     def free_disk(self, node: int | None = None) -> State:
-        """Undoes `fill_disk` for a node, or for all of them."""
+        """Undoes `fill_disk` on one node, or on all nodes."""
         return _state(self._post("free-disk", node=node))
 
     def state(self) -> State:
-        """The faults and the nodes as they are now."""
+        """The current state of all faults and nodes."""
         return _state(self._request("GET", "/faults"))
 
     def hits(self, fault: Fault) -> int:
-        """How many requests a fault has met by now."""
+        """The number of requests that a fault has affected so far."""
         for current in self.state().faults:
             if current.id == fault.id:
                 return current.hits
-        raise OttlaError(f"fault {fault.id} was cleared; ask for its hits before clear()")
+        raise OttlaError(f"fault {fault.id} was cleared; call hits() before clear()")
 
     def clear(self) -> State:
         """Removes all faults, frees all disks and starts all nodes."""
@@ -119,7 +119,7 @@ class Faults:
                 response = connection.getresponse()
                 answer = json.load(response)
         except (OSError, HTTPException, ValueError) as error:
-            raise OttlaError(f"ottla dev does not answer at {self._url}: {error}") from None
+            raise OttlaError(f"ottla dev is not responding at {self._url}: {error}") from None
         if response.status >= 300:
             raise OttlaError(answer["message"])
         return answer

@@ -83,4 +83,4 @@ class Process:
         file = self._log.fileno()
         text = os.pread(file, os.fstat(file).st_size, 0).decode(errors="replace")
         code = self._child.poll() or 0
-        return f"{text}ottla dev was ended by signal {-code}\n" if code < 0 else text
+        return f"{text}ottla dev was killed by signal {-code}\n" if code < 0 else text

@@ -15,7 +15,7 @@ LOG_LINES_MAX = 200
 
 @pytest.fixture
 def ottla_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
-    """A broker for this test alone. `@pytest.mark.ottla("orders:3", nodes=3)` takes the arguments of `ottla.start`."""
+    """A new broker for each test. `@pytest.mark.ottla("orders:3", nodes=3)` takes the arguments of `ottla.start`."""
     marker = request.node.get_closest_marker("ottla") or pytest.mark.ottla.mark
     with _start_or_fail(*marker.args, **marker.kwargs) as broker:
         yield broker
@@ -23,23 +23,23 @@ def ottla_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
 
 @pytest.fixture(scope="session")
 def ottla_session_broker() -> Iterator[Broker]:
-    """The broker behind `ottla_shared_broker`. For other options, define a fixture of this name in conftest.py."""
+    """The broker behind `ottla_shared_broker`. To change its options, override this fixture in conftest.py."""
     with _start_or_fail() as broker:
         yield broker
 
 
 @pytest.fixture
 def ottla_shared_broker(request: pytest.FixtureRequest, ottla_session_broker: Broker) -> Iterator[Broker]:
-    """One broker for the whole session. Its topics and groups stay; its faults are cleared after each test."""
+    """One broker for the whole session. Topics and groups persist; faults are cleared after each test."""
     if request.node.get_closest_marker("ottla") and "ottla_broker" not in request.fixturenames:
-        pytest.fail("the marker ottla is for ottla_broker; to give ottla_shared_broker options, define the fixture "
+        pytest.fail("the ottla marker applies only to ottla_broker; to configure ottla_shared_broker, override "
                     "ottla_session_broker in conftest.py", pytrace=False)
     yield ottla_session_broker
     ottla_session_broker.faults.clear()
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "ottla(*topics, nodes, settings, config, timeout_s): options of ottla_broker")
+    config.addinivalue_line("markers", "ottla(*topics, nodes, settings, config, timeout_s): options for ottla_broker")
 
 
 @pytest.hookimpl(hookwrapper=True)
