@@ -21,12 +21,12 @@ use ottla_tools::access::{
 
 /// List, add and remove ACLs.
 ///
-/// An ACL allows or denies a principal one operation on a resource. A denial beats everything that is allowed. Listing
-/// needs Describe on the cluster, and a change needs Alter.
+/// An ACL allows or denies a principal one operation on a resource. Deny ACLs take precedence over allow ACLs. Listing
+/// requires Describe on the cluster, and changes require Alter.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  ottla acls list --topic orders                 # all that apply to it, by a prefix or by * too
+  ottla acls list --topic orders                 # includes prefixed and wildcard ACLs
   ottla acls add --principal User:alice --operation read --operation write --topic orders
   ottla acls add --principal Role:billing --consumer --topic sales- --group billing- --prefixed
   ottla acls add --principal Group:interns --deny --operation all --topic salaries
@@ -35,7 +35,7 @@ pub(super) struct AclsArgs {
     #[command(subcommand)]
     action: Option<AclsAction>,
 
-    /// Print JSON: the ACLs that were found, added or removed.
+    /// Print the listed, added or removed ACLs as JSON.
     #[arg(long, global = true)]
     json: bool,
 
@@ -45,19 +45,19 @@ pub(super) struct AclsArgs {
 
 #[derive(Subcommand)]
 enum AclsAction {
-    /// List all ACLs, those of a principal, or those that apply to a resource (the default).
+    /// List ACLs, optionally filtered by principal or resource (the default).
     List {
-        /// Only the ACLs that name this principal. `ottla users describe` adds those of a user's roles.
+        /// Show only this principal's ACLs. `ottla users describe` also shows ACLs inherited from roles.
         #[arg(long)]
         principal: Option<String>,
 
         #[command(flatten)]
         resources: AclResourceArgs,
     },
-    /// Add ACLs. One that exists already is no error.
+    /// Add ACLs. Existing ACLs are left unchanged.
     #[command(group(ArgGroup::new("what").required(true).multiple(true).args(["operation", "producer", "consumer"])))]
     Add(AclChoiceArgs),
-    /// Remove the ACLs that `add` makes with the same flags, or all of a principal.
+    /// Remove the ACLs that `add` creates with the same flags, or all ACLs of a principal.
     #[command(group(
         ArgGroup::new("what").required(true).multiple(true).args(["operation", "producer", "consumer", "all"])
     ))]
@@ -65,11 +65,11 @@ enum AclsAction {
         #[command(flatten)]
         choice: AclChoiceArgs,
 
-        /// Every ACL that names the principal, denials too.
+        /// Remove all ACLs of the principal, including deny ACLs.
         #[arg(long, conflicts_with_all = ["operation", "producer", "consumer", "resource", "prefixed", "deny", "host"])]
         all: bool,
 
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
     },
@@ -78,19 +78,19 @@ enum AclsAction {
 #[derive(Args, Default)]
 #[group(id = "resource")]
 struct AclResourceArgs {
-    /// A topic, or * for all; may be given often.
+    /// A topic, or * for all; can be repeated.
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
 
-    /// A group of consumers, or * for all; may be given often.
+    /// A consumer group, or * for all; can be repeated.
     #[arg(long, value_name = "ID")]
     group: Vec<String>,
 
-    /// A transactional id, or * for all; may be given often.
+    /// A transactional ID, or * for all; can be repeated.
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
 
-    /// The cluster.
+    /// The cluster resource.
     #[arg(long)]
     cluster: bool,
 
@@ -98,41 +98,42 @@ struct AclResourceArgs {
     #[arg(long, value_name = "ID")]
     delegation_token: Vec<String>,
 
-    /// A user as a resource: the owner of delegation tokens, or a member of a role.
+    /// A user resource: the owner of delegation tokens, or a member of a role.
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
 }
 
 #[derive(Args)]
 struct AclChoiceArgs {
-    /// User:name, Role:name, Group:name, or User:* for everybody; may be given often.
+    /// The principal: User:name, Role:name, Group:name, or User:* for all users; can be repeated.
     #[arg(long, required = true)]
     principal: Vec<String>,
 
-    /// read, write, create, delete, alter, describe, describe-configs, alter-configs, all, …; may be given often.
+    /// The operation: read, write, create, delete, alter, describe, describe-configs, alter-configs, all, …; can be
+    /// repeated.
     #[arg(long, value_parser = parse_operation, conflicts_with_all = ["producer", "consumer"])]
     operation: Vec<Operation>,
 
-    /// Write, describe and create on the topics; write and describe on the transactional ids.
+    /// Producer permissions: Write, Describe and Create on the topics; Write and Describe on the transactional IDs.
     #[arg(long, requires = "topic", conflicts_with = "deny")]
     producer: bool,
 
-    /// Read and describe on the topics; read on the groups.
+    /// Consumer permissions: Read and Describe on the topics; Read on the groups.
     #[arg(long, requires_all = ["topic", "group"], conflicts_with = "deny")]
     consumer: bool,
 
     #[command(flatten)]
     resources: AclResourceArgs,
 
-    /// The names are prefixes.
+    /// Treat the resource names as prefixes.
     #[arg(long, conflicts_with = "cluster")]
     prefixed: bool,
 
-    /// Deny the operations.
+    /// Deny the operations instead of allowing them.
     #[arg(long)]
     deny: bool,
 
-    /// Only for clients from this IP address, or from a range such as 10.0.0.0/8 [default: *]
+    /// The client IP address, or a CIDR range such as 10.0.0.0/8 [default: *]
     #[arg(long)]
     host: Option<String>,
 }
@@ -171,7 +172,7 @@ impl AclsArgs {
         acls.retain(|acl| filters.is_empty() || filters.iter().any(|filter| filter.matches(&acl.pattern, &acl.rule)));
         acls.sort_unstable();
         match acls.is_empty() && !self.json {
-            true => print_error("No ACL was found. `ottla acls add --help` shows how to add one."),
+            true => print_error("No ACLs found. To add one, see `ottla acls add --help`."),
             false => print_acls(&acls, self.json),
         }
         Ok(())
@@ -188,7 +189,7 @@ impl AclsArgs {
             found.retain(|acl| named.contains(acl));
         }
         if found.is_empty() {
-            return Err("there is no such ACL, so nothing was removed. `ottla acls list` shows them all".into());
+            return Err("no matching ACL found, so nothing was removed. Run `ottla acls list` to see all ACLs".into());
         }
         found.sort_unstable();
         if !self.json {
@@ -228,7 +229,7 @@ impl AclChoiceArgs {
             let operations = [client_operations(resource_type, self.producer, self.consumer), self.operation.clone()];
             if operations.iter().all(Vec::is_empty) {
                 let flag = if self.consumer { "--consumer" } else { "--producer" };
-                return Err(format!("{flag} needs no right on a {}: use --operation", resource_word(resource_type)));
+                return Err(format!("{flag} does not apply to a {}: use --operation", resource_word(resource_type)));
             }
             for operation in operations.concat() {
                 let rule =
@@ -237,7 +238,7 @@ impl AclChoiceArgs {
             }
         }
         match acls.is_empty() {
-            true => Err("name a resource with --topic, --group, --transactional-id or --cluster".into()),
+            true => Err("specify a resource with --topic, --group, --transactional-id or --cluster".into()),
             false => Ok(acls.into_iter().collect()),
         }
     }

@@ -13,31 +13,35 @@ use ottla_config::Loaded;
 use ottla_server::{AdminCommand, AdminResponse, SOCKET};
 
 /// What is said of a backup that the broker has made and this command cannot find.
-const ELSEWHERE: &str = "the backup is not here: the broker sees another folder under this path, and has written it \
-    there. A service has its own /tmp and /var/tmp, which are deleted when it stops, and a container has its own \
-    files. Choose a folder that both see";
+const ELSEWHERE: &str = "backup not found: the broker wrote it to this path in its own file system. A container has \
+    its own file system, and a service has a private /tmp and /var/tmp, which are deleted when it stops. Choose a \
+    directory that both the broker and this command can access";
 
-const RING_NOT_COPIED: &str = "The backup is encrypted, and does not hold the key ring. Copy this node's ring now (the \
-    file key-ring in its data directory, or ottla.encryption.key.ring), and keep it apart from the backup.";
-const RING_NOT_RESTORED: &str = "The directories are encrypted. Before the start, put a copy of the node's current key \
-    ring into one of them as key-ring, or name it in ottla.encryption.key.ring, and set ottla.encryption.root.key.";
+const RING_NOT_COPIED: &str = "The backup is encrypted and does not include the key ring. Copy this node's key ring \
+    now (the file key-ring in its data directory, or ottla.encryption.key.ring), and store it separately from the \
+    backup.";
+const RING_NOT_RESTORED: &str = "The directories are encrypted. Before you start the node, set \
+    ottla.encryption.root.key, and either copy the node's current key ring into one of them as key-ring or set \
+    ottla.encryption.key.ring to its path.";
 
-/// Copy a running broker, consistently, while it serves.
+/// Create a consistent backup of a running broker.
 ///
-/// Everything acknowledged before the command began is in the backup: records, topics, settings, groups and their
-/// offsets. The broker itself makes it, on its own machine: run this there, as its user or root, with the --data-dir,
-/// --config or KAFKA_LOG_DIRS that the broker runs with. On one file system, files that never change again are shared
-/// with the broker by hard links, which makes a backup quick and small: copy it elsewhere, or use --copy, for it to
-/// outlive the disk. Check it with `ottla verify DEST`, use it with `ottla restore`.
+/// The backup contains everything that was acknowledged before the command started: records, topics, settings, groups
+/// and their offsets. The broker writes the backup itself, so run this command on the broker's machine, as the broker's
+/// user or as root, with the same --data-dir, --config or KAFKA_LOG_DIRS.
 ///
-/// Exit code: 0 done, 1 failed, 2 the broker could not be asked.
+/// On the same file system, immutable files are hard-linked, which makes the backup fast and small. To survive a disk
+/// failure, copy the backup elsewhere or use --copy. Check it with `ottla verify DEST`, and restore it with `ottla
+/// restore`.
+///
+/// Exit codes: 0 success, 1 the backup failed, 2 the broker could not be reached.
 #[derive(Args)]
 pub(super) struct Backup {
-    /// A folder that is empty or does not exist, and that the broker sees under the same path.
+    /// An empty or new directory, which the broker can access at the same path.
     #[arg(value_name = "DEST")]
     destination: PathBuf,
 
-    /// Share no file with the broker: every byte is copied.
+    /// Copy all files instead of hard-linking them.
     #[arg(long)]
     copy: bool,
 }
@@ -88,29 +92,30 @@ fn ask(directories: &[String], order: &AdminCommand) -> Result<AdminResponse, St
             Env::real().connect_local(&socket).map_err(|e| failures.push(format!("{}: {e}", socket.display())));
         Some((stream.ok()?, socket))
     });
-    let (stream, socket) = connected.ok_or_else(|| format!("no broker answers at {}", failures.join(", ")))?;
+    let (stream, socket) = connected.ok_or_else(|| format!("cannot connect to a broker at {}", failures.join(", ")))?;
     let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", socket.display());
     let mut line = serde_json::to_string(order).map_err(|e| failed(&e))?;
     line.push('\n');
     (&stream).write_all(line.as_bytes()).map_err(|e| failed(&e))?;
     let mut answer = String::new();
     BufReader::new(&stream).read_line(&mut answer).map_err(|e| failed(&e))?;
-    serde_json::from_str(&answer).map_err(|_| failed(&"the broker ended before it answered"))
+    serde_json::from_str(&answer).map_err(|_| failed(&"the broker exited before it responded"))
 }
 
-/// Make data directories from a backup.
+/// Restore data directories from a backup.
 ///
-/// They are copies: the backup stays as it is. A broker started on them is the one that was copied, with its cluster id
-/// and node id; do not run both in one network under one name. To bring one topic back into a running cluster, use
-/// `ottla restore-topic`.
+/// The files are copied, and the backup is not modified. A broker started on the restored directories has the
+/// original's cluster ID and node ID, so do not run both under the same name on one network. To restore a single topic
+/// into a running cluster, use `ottla restore-topic`.
 ///
-/// Exit code: 0 done, 1 refused or failed.
+/// Exit codes: 0 success, 1 failure.
 #[derive(Args)]
 pub(super) struct Restore {
     #[arg(value_name = "BACKUP")]
+    /// The backup directory.
     backup: PathBuf,
 
-    /// As many as the backup has, each empty or not there yet; in the order of log.dirs.
+    /// The empty or new directories to restore into: one for each data directory in the backup, in log.dirs order.
     #[arg(required = true, value_name = "DATA_DIR")]
     directories: Vec<PathBuf>,
 }

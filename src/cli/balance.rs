@@ -12,43 +12,44 @@ use ottla_base::phrases::counted;
 use ottla_client::KafkaClient;
 use ottla_tools::balancing::{self, BalancingError, BalancingOrders};
 
-const GOES_ON: &str = "The run goes on. `ottla balance --status` shows it, and `ottla balance --cancel` ends it.";
+const GOES_ON: &str =
+    "Balancing continues. Check it with `ottla balance --status`, or stop it with `ottla balance --cancel`.";
 
-/// Spread replicas and leaders evenly over the brokers, once.
+/// Balance replicas and leaders across the brokers.
 ///
-/// It prints the plan, and has the active controller carry it out, a few partitions at a time and throttled: racks
-/// first, then full disks, equal numbers of replicas for each topic, and leaders. With ottla.balance.enable=true the
-/// controller does this whenever it is needed.
+/// Prints a plan and starts one balancing run. The active controller reassigns a few partitions at a time, with a
+/// throttle. Its goals, in order of priority: spread replicas across racks, relieve full disks, even out each topic's
+/// replicas, and even out leaders. With ottla.balance.enable=true, the controller balances continuously.
 ///
-/// It needs Describe and AlterConfigs on the cluster.
+/// Requires Describe and AlterConfigs on the cluster.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes:
-  0  the run has started; with --wait it is done
-  1  it was refused; with --wait also if it was cancelled, or could not do everything
-  2  the command line is wrong
+  0  the run started; with --wait, it completed
+  1  the request was rejected; with --wait, also if the run was cancelled or incomplete
+  2  invalid command line
 
 Examples:
-  ottla balance --dry-run                        # what would move, and how long it takes
-  ottla balance --wait                           # after brokers were added
-  ottla balance --wait --replication-factor 3    # after one node has grown into three
+  ottla balance --dry-run                        # show the plan and its estimated duration
+  ottla balance --wait                           # after adding brokers
+  ottla balance --wait --replication-factor 3    # after growing from one node to three
   ottla balance --status
   ottla configs set --cluster ottla.balance.enable=true")]
 pub(super) struct BalanceArgs {
-    /// Show the progress until the run ends. Ctrl-C leaves it running
+    /// Show progress until the run completes. Ctrl-C does not cancel the run
     #[arg(long)]
     wait: bool,
 
-    /// Give every partition at least this many replicas, those of internal topics too
+    /// Raise the replication factor of all topics, including internal topics, to at least N
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(i16::MAX)))]
     replication_factor: Option<u16>,
 
-    /// Show what is under way, and start nothing
+    /// Show the balancing status without starting a run
     #[arg(long, conflicts_with_all = ["wait", "replication_factor", "dry_run", "throttle", "cancel"])]
     status: bool,
 
-    /// End the run and its moves. What has moved stays where it is
+    /// Cancel the run and its reassignments. Completed reassignments are not reverted
     #[arg(long, conflicts_with_all = ["wait", "replication_factor", "dry_run", "throttle"])]
     cancel: bool,
 
@@ -70,10 +71,10 @@ impl BalanceArgs {
 
     async fn show(&self, client: &KafkaClient) -> Result<(), String> {
         let report = self.in_force(client).await?;
-        let continuous = report.is_continuous.then(|| format!("Balancing is continuous ({BALANCE_ENABLE})"));
+        let continuous = report.is_continuous.then(|| format!("Continuous balancing is enabled ({BALANCE_ENABLE})"));
         let sentences = Vec::from_iter(BalancingOrders::of_report(&report).sentence().into_iter().chain(continuous));
         if sentences.is_empty() {
-            self.shared.say("No run and no drain is under way. `ottla balance --dry-run` shows what a run would move");
+            self.shared.say("No balancing run or drain is in progress. Preview a run with `ottla balance --dry-run`");
             self.shared.print_if_json(&report);
         } else {
             self.shared.print_plan(&report, false, &[]);
@@ -85,14 +86,14 @@ impl BalanceArgs {
     async fn cancel(&self, client: &KafkaClient) -> Result<(), String> {
         let report = self.in_force(client).await?;
         let continuous = match report.is_continuous {
-            true => format!(". Balancing is continuous until `ottla configs set --cluster {BALANCE_ENABLE}=false`"),
+            true => format!(". To stop continuous balancing, run `ottla configs set --cluster {BALANCE_ENABLE}=false`"),
             false => String::new(),
         };
         if !report.is_running_once {
-            return Err(format!("No run is under way, so nothing was changed{continuous}"));
+            return Err(format!("No balancing run is in progress, so nothing was changed{continuous}"));
         }
         balancing::cancel_run(client).await?;
-        self.shared.say(format!("The run is cancelled{continuous}"));
+        self.shared.say(format!("Balancing cancelled{continuous}"));
         self.shared.print_if_json(&self.in_force(client).await?);
         Ok(())
     }
@@ -111,13 +112,13 @@ impl BalanceArgs {
             return unless_interrupted(signals, GOES_ON, Box::pin(self.finish(client))).await;
         }
         if plan.partitions_left > 0 {
-            self.shared.say("The run has started. `ottla balance --status` shows the progress");
+            self.shared.say("Balancing started. Check its progress with `ottla balance --status`");
         }
         Ok(ExitCode::SUCCESS)
     }
 
     async fn finish(&self, client: &KafkaClient) -> Result<(), String> {
-        self.shared.say("The run has started");
+        self.shared.say("Balancing started");
         let ended = wait_until("balance", client, |report| !report.is_running_once).await;
         ended.map_err(|why| format!("{why}\n{GOES_ON}"))?;
         // A run that was cancelled has ended like any other, so only the plan of the next tells them apart.
@@ -125,13 +126,13 @@ impl BalanceArgs {
         self.shared.print_if_json(&next);
         if next.partitions_left > 0 {
             return Err(format!(
-                "The run has ended with {} still to move: it was cancelled, or the cluster has changed meanwhile. \
-                 `ottla balance` starts another.",
+                "The run ended with {} still to move: it was cancelled, or the cluster changed in the meantime. Run \
+                 `ottla balance` again.",
                 counted(next.partitions_left, "partition")
             ));
         }
         if !next.obstacles.is_empty() {
-            return Err(format!("The run has done what it can.{}", reasons(&next.obstacles)));
+            return Err(format!("The run ended, but could not fully balance the cluster.{}", reasons(&next.obstacles)));
         }
         self.shared.say("The cluster is balanced");
         Ok(())

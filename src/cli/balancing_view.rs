@@ -31,20 +31,20 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
 // A doc comment would become the help of the command.
 #[derive(Args)]
 pub(super) struct BalancingArgs {
-    /// Print the plan, and change nothing
+    /// Print the plan without changing anything
     #[arg(long)]
     pub dry_run: bool,
 
-    /// What one broker sends, and receives, for moves in a second, such as 20MB or 1GiB. It is a setting of the
-    /// cluster, and stays for later moves
+    /// The reassignment throttle per broker and direction, in bytes per second, such as 20MB or 1GiB. It is stored as a
+    /// cluster setting and also applies to later runs
     #[arg(long, value_name = "RATE", value_parser = balancing::parse_rate, allow_negative_numbers = true)]
     throttle: Option<u64>,
 
-    /// Print all moves, not only the first ten
+    /// Print all reassignments, not only the first ten
     #[arg(long)]
     all_moves: bool,
 
-    /// Print one line of JSON: the plan with all its moves, or after a wait the last state
+    /// Print the full plan, or the final state after waiting, as one line of JSON
     #[arg(long)]
     json: bool,
 
@@ -97,7 +97,7 @@ impl BalancingArgs {
     pub(super) async fn set_throttle(&self, client: &KafkaClient) -> Result<(), String> {
         if let Some(rate) = self.throttle {
             balancing::set_throttle(client, rate).await?;
-            self.say(format!("The throttle is {}/s from now on ({BALANCE_THROTTLE})", byte_size(rate)));
+            self.say(format!("Set the throttle to {}/s ({BALANCE_THROTTLE})", byte_size(rate)));
         }
         Ok(())
     }
@@ -157,7 +157,7 @@ fn print_tables(plan: &BalancingReport, in_error: &[Obstacle]) {
     }
     print_line(format_args!("\n{}.", words::work_left(plan)));
     let pinned = Some(plan.pinned_topics.join(", ")).filter(|topics| !topics.is_empty());
-    let pinned = pinned.map(|topics| format!("A user has reassigned {topics}, which only a new run balances again"));
+    let pinned = pinned.map(|topics| format!("Manually reassigned topics are skipped until the next run: {topics}"));
     let obstacles = plan.obstacles.iter().filter(|obstacle| !in_error.contains(obstacle)).map(words::obstacle);
     for sentence in words::rest(plan).into_iter().chain(obstacles).chain(pinned) {
         print_line(format_args!("{}.", printable(&sentence)));

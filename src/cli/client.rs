@@ -29,12 +29,12 @@ const SHORT_WAIT: Duration = Duration::from_secs(3);
 pub(super) const KAFKAS_WAIT: Duration = Duration::from_secs(60);
 const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 
-const HEADING: &str = "The cluster";
+const HEADING: &str = "Connection options";
 
 // The arguments that all clients share. A doc comment would become the help of a command that has none.
 #[derive(Args)]
 pub(super) struct ClientArgs {
-    /// Brokers to begin with [default: bootstrap.servers of the profile, else localhost:9092]
+    /// The bootstrap servers to connect to [default: the profile's bootstrap.servers, or localhost:9092]
     #[arg(long, global = true, value_name = "HOST:PORT,...", value_delimiter = ',', help_heading = HEADING)]
     bootstrap_server: Vec<String>,
 
@@ -45,11 +45,11 @@ pub(super) struct ClientArgs {
 // The file with a command's client properties.
 #[derive(Args)]
 pub(super) struct SecurityArgs {
-    /// Client properties, as Kafka's tools take them: bootstrap.servers, security.protocol, sasl.*, ssl.*
+    /// A client properties file, as for Kafka's tools: bootstrap.servers, security.protocol, sasl.*, ssl.*
     #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
     command_config: Option<PathBuf>,
 
-    /// The client properties in ~/.config/ottla/profiles/NAME.properties, or at a path [default: $OTTLA_PROFILE]
+    /// The profile to use: ~/.config/ottla/profiles/NAME.properties, or a file path [default: $OTTLA_PROFILE]
     #[arg(long, global = true, value_name = "NAME", help_heading = HEADING)]
     profile: Option<String>,
 
@@ -101,7 +101,7 @@ impl SecurityArgs {
 
     fn read(&self) -> Result<ClientProperties, String> {
         let file = match (&self.command_config, &self.profile) {
-            (Some(_), Some(_)) => return Err("--command-config and --profile each name a file: give one".into()),
+            (Some(_), Some(_)) => return Err("--command-config cannot be used with --profile".into()),
             (Some(file), None) => Some(file.clone()),
             (None, profile) => profiles::file_of(profile.as_deref())?,
         };
@@ -153,7 +153,9 @@ impl ClientProperties {
         let (connector, bootstrap) = (self.connector(env)?, self.bootstrap(of_flag)?);
         let is_default = of_flag.is_empty() && !self.values.contains_key("bootstrap.servers");
         Entry::find(&connector, &bootstrap, timeout).await.map_err(|why| match is_default {
-            true => format!("{why}\nThat is the default address. Name another with --bootstrap-server or --profile."),
+            true => {
+                format!("{why}\nThis is the default address. Specify another with --bootstrap-server or --profile.")
+            }
             false => why,
         })?;
         let client_id = self.values.get("client.id").map_or(CLIENT_ID, |id| id.trim());
@@ -161,7 +163,7 @@ impl ClientProperties {
         // A listener with TLS or SASL accepts any connection, and closes it at the first request.
         let probe = client.with_retries(RetryPolicy { timeout, ..RetryPolicy::DEFAULT });
         probe.with_request_timeout(FIRST_REQUEST_TIMEOUT).metadata(Some(&[])).await.map_err(|error| {
-            let hint = "If the listener needs TLS or a login, set security.protocol in a file of client properties.";
+            let hint = "If the listener requires TLS or SASL, set security.protocol in a client properties file.";
             format!("{}\n{hint}", String::from(error))
         })?;
         Ok(client)

@@ -21,31 +21,33 @@ Examples:
   ottla clients --topic orders
   ottla clients --principal User:alice --json";
 
-/// List the connected clients, with their software and the topics that they write and read.
+/// List connected clients, their software, and the topics they use.
 ///
-/// One row joins the open connections to all brokers that have principal, client id, host and software in common.
-/// --json adds listeners, TLS and SASL, versions of APIs, groups, transactional ids, bytes and throttling. Without
-/// Describe on the cluster you see your own. Needs Ottla.
+/// Each row combines the open connections, across all brokers, that have the same principal, client ID, host and
+/// software. --json adds listeners, TLS and SASL details, API versions, groups, transactional IDs, byte counts and
+/// throttling.
+///
+/// Without Describe on the cluster, only your own clients are shown. Requires Ottla brokers.
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ClientsArgs {
-    /// Only those that write or read this topic.
+    /// Show only clients that produce to or consume from this topic.
     #[arg(long)]
     topic: Option<String>,
 
-    /// Only those of this principal, such as User:alice.
+    /// Show only clients with this principal, such as User:alice.
     #[arg(long, value_name = "TYPE:NAME", value_parser = principal)]
     principal: Option<String>,
 
-    /// Only those with this client id.
+    /// Show only clients with this client ID.
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
 
-    /// Only those at this address.
+    /// Show only clients with this IP address.
     #[arg(long, value_name = "IP")]
     host: Option<IpAddr>,
 
-    /// Print JSON.
+    /// Print the output as JSON.
     #[arg(long)]
     json: bool,
 
@@ -60,20 +62,20 @@ impl ClientsArgs {
         run_command(async |env| {
             let client = client.connect(&env).await?;
             if let Some(topic) = &inquiry.topic {
-                client.topic(topic).await?.ok_or_else(|| format!("--topic: there is no topic {topic}"))?;
+                client.topic(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
             }
             let found = client.find_clients(&inquiry).await?;
             warn_of_silent(&found.silent);
             if !found.is_everybodys {
-                print_error("ottla: these are only your own clients: those of others need Describe on the cluster");
+                print_error("ottla: showing only your own clients; listing all requires Describe on the cluster");
             }
             if found.has_more {
-                print_error("ottla: warning: a broker has had more connections or topics than it keeps track of");
+                print_error("ottla: warning: the list may be incomplete: a broker reached its tracking limit");
             }
             let headings = ["CLIENT ID", "PRINCIPAL", "HOST", "SOFTWARE", "CONNECTED", "WRITES", "READS"];
             match (json, found.clients.is_empty()) {
                 (true, _) => print_json(&found),
-                (false, true) => print_line("No such client is connected."),
+                (false, true) => print_line("No matching clients are connected."),
                 (false, false) => print_table(&headings, found.clients.iter().map(|it| row(it, env.wall_ms()))),
             }
             Ok(())

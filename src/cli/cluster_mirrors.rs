@@ -23,43 +23,46 @@ use ottla_security::aws_iam;
 use ottla_security::listeners::OutgoingSecurity;
 use ottla_tools::mirrors::MirrorTopicChoice;
 
-const ACTIONS: &str = "What to do";
+const ACTIONS: &str = "Actions";
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Copy topics from another cluster with their offsets, and take them over.
+/// Mirror topics from another cluster, preserving offsets, and cut over.
 ///
-/// The brokers of this cluster fetch from the source, which may be any Kafka, and only read it. Topic settings, ACLs,
-/// quotas and the offsets of groups follow. A mirrored topic can be read here, and written once it is stopped. A stop
-/// cannot be undone. From another Ottla cluster, users and erasures follow too, and --failback reverses the direction.
+/// This cluster's brokers fetch from the source, which can be any Kafka cluster and is never modified. Topic settings,
+/// ACLs, quotas and consumer group offsets are also copied. A mirrored topic is read-only until you cut over with
+/// --stop, which cannot be undone. If the source is an Ottla cluster, users and erasures are also copied, and
+/// --failback reverses the direction.
 ///
-/// --list and --describe need Describe on the cluster, all else needs Alter.
+/// --list and --describe require Describe on the cluster. All other actions require Alter.
 #[derive(Args)]
 #[command(after_help = "\
-The file of --mirror-config has client properties for the source. Lists have commas, and patterns
-are regular expressions for whole names. This command resolves placeholders (config.providers) and
-reads the stores that the file names. It sends all that to the cluster, which keeps it.
-  bootstrap.servers                      the source, as the brokers reach it; required
+The --mirror-config file contains client properties for the source cluster. Lists are comma-separated,
+and patterns are regular expressions that match the whole name. This command resolves placeholders
+(config.providers), reads the key stores and trust stores, and sends the result to the cluster,
+which stores it. Defaults are shown in brackets.
+  bootstrap.servers                      the source's address, reachable from the brokers; required
   security.protocol, sasl.*, ssl.*       as for any client
   sasl.aws.*                             region and credentials for Amazon MSK with IAM
-  topics.include, topics.exclude         what --start may take [.*] [__.*]
-  groups.include, groups.exclude         whose offsets are copied [.*] []
-  acls.include, acls.exclude             rules of type;name;operation;permission;principal [*] []
-  users.include, users.exclude           the SCRAM users that are copied from Ottla [.*] []
-  erasures.include, erasures.exclude     the topics whose erasures are repeated [.*] []
+  topics.include, topics.exclude         topics that --start can mirror [.*] [__.*]
+  groups.include, groups.exclude         groups whose offsets are copied [.*] []
+  acls.include, acls.exclude             ACLs to copy, as type;name;operation;permission;principal [*] []
+  users.include, users.exclude           SCRAM users to copy from an Ottla source [.*] []
+  erasures.include, erasures.exclude     topics whose erasures are also applied here [.*] []
   topic.properties.exclude               topic settings that are not copied
-  replication.factor                     of the copies [the source's, or default.replication.factor if higher]
-  fetch.max.bytes                        of one partition in a response [1048576]
+  replication.factor                     for mirrored topics [the source's, or default.replication.factor if higher]
+  fetch.max.bytes                        limit per partition in a fetch response [1048576]
   fetch.response.max.bytes               [10485760]
   fetch.wait.max.ms, fetch.backoff.ms    [500] [250]
   request.timeout.ms, client.id          [30000] [ottla-mirror-NAME]
-  mirror.unclean.leader.election.enable  drop the records that the source has lost [false]
+  mirror.unclean.leader.election.enable  discard records that the source has lost [false]
 
 Exit codes:
-  0  it is done, or was done before
-  1  it was refused, a pattern matches no topic, a topic has not appeared, or a stop has not ended;
-     with --describe: a partition has failed, or records came late after a stop without --force
-  2  the command line is wrong
+  0  success, or nothing to do
+  1  the request was rejected, a pattern matched no topic, a topic did not appear, or a cutover did not
+     complete; with --describe: a partition failed, or the source received records after a cutover
+     without --force
+  2  invalid command line
 
 Examples:
   echo bootstrap.servers=kafka-1:9092 > old.properties
@@ -67,48 +70,51 @@ Examples:
   ottla cluster-mirrors --start --mirror old --topics 'orders,pay.*'
   ottla cluster-mirrors --describe                  # wait until the lag is small
   ottla cluster-mirrors --stop --mirror old         # after the source's clients have stopped
-  ottla cluster-mirrors --delete --mirror old       # when nothing can write to the source any more")]
+  ottla cluster-mirrors --delete --mirror old       # once no client can write to the source")]
 pub(super) struct ClusterMirrorsArgs {
     #[command(flatten)]
     action: MirrorActionArgs,
 
-    /// The name of the mirror. --list and --describe take all without it
+    /// The mirror name. Optional for --list and --describe, which default to all mirrors
     #[arg(long, value_name = "NAME", required_unless_present_any = ["list", "describe"])]
     mirror: Option<String>,
 
-    /// The settings for --create and --alter; see below
+    /// The mirror configuration file for --create and --alter; see below
     #[arg(long, value_name = "FILE")]
     mirror_config: Option<PathBuf>,
 
-    /// Regular expressions for whole names. Each must match a topic [default: all topics]
+    /// The topics to include, as regular expressions. Each must match a whole topic name [default: all topics]
     #[arg(long, value_name = "REGEX,...", value_delimiter = ',', requires = "mirror")]
     topics: Vec<String>,
 
-    /// Topics that are left out, in the same form
+    /// The topics to exclude, as regular expressions
     #[arg(long, value_name = "REGEX,...", value_delimiter = ',', requires = "mirror")]
     exclude: Vec<String>,
 
-    /// With --stop: do not wait for the source. What is not copied is left behind, and open transactions are aborted
+    /// With --stop: cut over without waiting for the source. Uncopied records are left behind, and open transactions
+    /// are aborted
     #[arg(long)]
     force: bool,
 
-    /// With --failback: a new file for the records that the source never got, in the format of `consume --json`
+    /// With --failback: a new file in which to save the records that never reached the source, in `consume --json`
+    /// format
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
 
-    /// How long to wait, such as 90s or 1h. The order stays in force [default: 30s for --start, else 10m]
-    #[arg(long, value_name = "SPAN", value_parser = span)]
+    /// How long to wait, such as 90s or 1h. The action continues after a timeout [default: 30s for --start, otherwise
+    /// 10m]
+    #[arg(long, value_name = "DURATION", value_parser = span)]
     timeout: Option<Duration>,
 
-    /// With --describe: every partition, not only those with a problem
+    /// With --describe: show all partitions, not only those with problems
     #[arg(long)]
     partitions: bool,
 
-    /// With --describe: only the partitions that have failed
+    /// With --describe: show only failed partitions
     #[arg(long)]
     failed: bool,
 
-    /// Print one line of JSON: the mirrors, or the topics that an order has concerned
+    /// Print the mirrors, or the affected topics, as one line of JSON
     #[arg(long)]
     json: bool,
 
@@ -120,48 +126,49 @@ pub(super) struct ClusterMirrorsArgs {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 struct MirrorActionArgs {
-    /// Define a mirror, and check that its source answers. Nothing is copied yet
+    /// Create a mirror and check the connection to its source. Nothing is copied until --start
     #[arg(long, help_heading = ACTIONS)]
     create: bool,
 
-    /// Replace all its settings, as for a new password. The source must stay the same cluster
+    /// Replace the mirror's configuration, for example to change a password. The source cluster must stay the same
     #[arg(long, help_heading = ACTIONS)]
     alter: bool,
 
-    /// Copy the matching topics, also those that the source gets later
+    /// Start mirroring the matching topics, including those created on the source later
     #[arg(long, help_heading = ACTIONS)]
     start: bool,
 
-    /// Wait until the source is quiet and all of it is here, then make the topics writable together
+    /// Cut over: wait until the source is idle and fully copied, then make the topics writable at the same time
     #[arg(long, help_heading = ACTIONS)]
     stop: bool,
 
-    /// Follow the Ottla cluster that took these topics over from this one, and copy only what they lack. It closes
-    /// them, and drops the records that the source never got, after --save has saved them
+    /// Mirror back from the Ottla cluster that took over these topics, copying only the missing records. The topics are
+    /// closed, and records that never reached the source are saved with --save and then discarded
     #[arg(long, help_heading = ACTIONS)]
     failback: bool,
 
-    /// Fetch no records until --resume
+    /// Pause mirroring until --resume
     #[arg(long, help_heading = ACTIONS)]
     pause: bool,
 
-    /// End a pause, or a stop that still waits
+    /// Resume a paused mirror, or cancel a pending cutover
     #[arg(long, help_heading = ACTIONS)]
     resume: bool,
 
-    /// Go on with failed partitions, and accept the loss that `--describe --failed` names
+    /// Resume failed partitions, accepting the data loss that `--describe --failed` reports
     #[arg(long, help_heading = ACTIONS)]
     recover: bool,
 
-    /// Forget a mirror whose topics are stopped. They stay; the watch for late records at the source ends
+    /// Delete a mirror whose topics are stopped. The topics are kept, and the source is no longer checked for late
+    /// records
     #[arg(long, help_heading = ACTIONS)]
     delete: bool,
 
-    /// Print one line for each mirror
+    /// List the mirrors
     #[arg(long, help_heading = ACTIONS)]
     list: bool,
 
-    /// Print the state and the lag of each topic, and what is wrong or left out
+    /// Show each topic's state and lag, any problems, and what was skipped
     #[arg(long, help_heading = ACTIONS)]
     describe: bool,
 }
@@ -222,18 +229,18 @@ impl ClusterMirrorsArgs {
         let MirrorActionArgs { create, alter, start, stop, failback, delete, list, describe, .. } = self.action;
         let (defines, has_patterns) = (create || alter, !self.topics.is_empty() || !self.exclude.is_empty());
         let mistakes = [
-            (defines && self.mirror_config.is_none(), "--create and --alter need --mirror-config FILE"),
-            (!defines && self.mirror_config.is_some(), "--mirror-config goes with --create or --alter"),
-            (self.force && !stop, "--force goes with --stop"),
-            (self.save.is_some() && !failback, "--save goes with --failback"),
+            (defines && self.mirror_config.is_none(), "--create and --alter require --mirror-config FILE"),
+            (!defines && self.mirror_config.is_some(), "--mirror-config requires --create or --alter"),
+            (self.force && !stop, "--force requires --stop"),
+            (self.save.is_some() && !failback, "--save requires --failback"),
             (
                 self.timeout.is_some() && !start && !stop && !failback,
-                "--timeout goes with --start or --stop, or --failback",
+                "--timeout requires --start, --stop or --failback",
             ),
-            ((self.failed || self.partitions) && !describe, "--failed and --partitions go with --describe"),
+            ((self.failed || self.partitions) && !describe, "--failed and --partitions require --describe"),
             (
                 has_patterns && (defines || delete || list),
-                "--topics and --exclude go with --start, --stop, --pause, --resume, --recover or --describe",
+                "--topics and --exclude require --start, --stop, --pause, --resume, --recover or --describe",
             ),
         ];
         mistakes.into_iter().find(|(is_made, _)| *is_made).map_or(Ok(()), |(_, why)| Err(why.into()))
@@ -253,7 +260,7 @@ fn read_source(file: &Path) -> Result<MirrorSource, String> {
     let mut settings = ClientSettings::resolved(&read_text(file)?, &environment(), MACHINE).map_err(blame)?;
     let unused = Vec::from_iter(settings.extract_if(.., |key, _| is_for_other_clients(key)).map(|(key, _)| key));
     if !unused.is_empty() {
-        warn(&blame(format!("a mirror has no use for {}", unused.join(", "))));
+        warn(&blame(format!("ignoring properties that do not apply to a mirror: {}", unused.join(", "))));
     }
     let files = RefCell::new(BTreeMap::new());
     let record = |path: &str| {

@@ -18,7 +18,7 @@ use ottla_client::{
 };
 use ottla_config::broker_row;
 
-const OWNER: &str = "Whose settings";
+const OWNER: &str = "Entity";
 
 const EXAMPLES: &str = "\
 Examples:
@@ -30,24 +30,25 @@ Examples:
   ottla configs set --user alice producer_byte_rate=1048576
   ottla configs --quotas";
 
-/// Show and change the settings of topics, brokers and groups, and the quotas of clients.
+/// Show and change topic, broker and group settings, and client quotas.
 ///
-/// Each value has a source. The first of these that sets it wins: topic or group, broker, cluster, static (what the
-/// broker was started with), default. Secrets are hidden. Without a command, the settings are shown.
+/// Each value has a source. In order of precedence: topic or group, broker, cluster, static (the broker's startup
+/// configuration), default. Sensitive values are hidden. Without a subcommand, the settings are shown.
 ///
-/// Users and client ids have the quotas producer_byte_rate and consumer_byte_rate (bytes a second), request_percentage
-/// (of one thread) and controller_mutation_rate (partitions a second). IP addresses have connection_creation_rate.
+/// The quotas for users and client IDs are producer_byte_rate and consumer_byte_rate (bytes per second),
+/// request_percentage (percent of one thread) and controller_mutation_rate (partitions per second). The quota for IP
+/// addresses is connection_creation_rate.
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ConfigsArgs {
     #[command(subcommand)]
     action: Option<ConfigsAction>,
 
-    /// Show only what does not have its default.
+    /// Show only settings that override the default.
     #[arg(long, global = true)]
     changed: bool,
 
-    /// Print JSON.
+    /// Print the output as JSON.
     #[arg(long, global = true)]
     json: bool,
 
@@ -63,17 +64,19 @@ enum ConfigsAction {
     /// Print settings with their values and sources.
     #[command(visible_alias = "get")]
     Describe {
-        /// Only these.
+        /// The settings to show [default: all]
         #[arg(value_name = "KEY")]
         keys: Vec<String>,
     },
-    /// Set values: all of them, or none. Other settings stay as they are.
+    /// Set one or more values atomically. Other settings are unchanged.
     Set {
+        /// The settings and their new values.
         #[arg(value_name = "KEY=VALUE", required = true, value_parser = key_and_value)]
         pairs: Vec<(String, String)>,
     },
-    /// Delete values, so that the next source holds.
+    /// Delete overrides, so that the inherited or default values apply.
     Delete {
+        /// The settings to delete.
         #[arg(value_name = "KEY", required = true)]
         keys: Vec<String>,
     },
@@ -85,11 +88,11 @@ struct ConfigOwnerArgs {
     #[arg(long, global = true, help_heading = OWNER)]
     topic: Option<String>,
 
-    /// One broker.
+    /// A single broker.
     #[arg(long, global = true, value_name = "ID", help_heading = OWNER)]
     broker: Option<i32>,
 
-    /// All brokers.
+    /// The cluster-wide defaults for all brokers.
     #[arg(long, global = true, help_heading = OWNER)]
     cluster: bool,
 
@@ -97,27 +100,27 @@ struct ConfigOwnerArgs {
     #[arg(long, global = true, help_heading = OWNER)]
     group: Option<String>,
 
-    /// The quotas of a user, by its name without User:
+    /// A user's quotas. Specify the name without the User: prefix.
     #[arg(long, global = true, value_name = "NAME", help_heading = OWNER)]
     user: Option<String>,
 
-    /// The quotas of a client id; with --user, of that user's clients with this id.
+    /// A client ID's quotas; with --user, the quotas for that user and client ID.
     #[arg(long, global = true, value_name = "ID", help_heading = OWNER)]
     client_id: Option<String>,
 
-    /// The quota of an IP address.
+    /// An IP address's quota.
     #[arg(long, global = true, value_name = "ADDRESS", help_heading = OWNER)]
     ip: Option<String>,
 
-    /// The quotas of each user that has none of its own.
+    /// The default quotas for users.
     #[arg(long, global = true, help_heading = OWNER)]
     default_user: bool,
 
-    /// The quotas of each client id that has none of its own.
+    /// The default quotas for client IDs.
     #[arg(long, global = true, help_heading = OWNER)]
     default_client_id: bool,
 
-    /// The quota of each IP address that has none of its own.
+    /// The default quota for IP addresses.
     #[arg(long, global = true, help_heading = OWNER)]
     default_ip: bool,
 
@@ -143,7 +146,7 @@ impl ConfigsArgs {
         };
         let owner = match self.owner.read() {
             Ok(ConfigOwner::AllQuotas) if !changes.is_empty() => {
-                return refuse("--quotas only shows: name the quota with --user, --client-id or --ip", 2);
+                return refuse("--quotas is read-only: to change a quota, specify --user, --client-id or --ip", 2);
             }
             Ok(owner) => owner,
             Err(why) => return refuse(&why, 2),
@@ -195,7 +198,7 @@ impl ConfigsArgs {
                 || is_broker && (broker_row(key).is_some() || key.starts_with("listener.name."))
         };
         if let Some(unknown) = changes.iter().find(|it| (is_broker || it.value.is_none()) && !is_known(&it.name)) {
-            return Err(format!("there is no setting {} for {of}", unknown.name));
+            return Err(format!("unknown setting {} for {of}", unknown.name));
         }
         client.alter_configs(of, changes, false).await?;
         self.report(&of.to_string(), changes, |key| own.iter().any(|own| own == key));
@@ -220,11 +223,11 @@ impl ConfigsArgs {
             print_json(&rows.collect::<Vec<_>>());
         } else if limits.is_empty() {
             let whose = of.map_or("any client".into(), QuotaOwner::to_string);
-            print_error(&format!("No such quota is set for {}.", printable(&whose)));
+            print_error(&format!("No matching quota is set for {}.", printable(&whose)));
         } else {
             let rows =
                 limits.iter().map(|(owner, key, limit)| vec![owner.to_string(), (*key).clone(), limit.to_string()]);
-            print_table(&["FOR", "KEY", "VALUE"], rows);
+            print_table(&["ENTITY", "KEY", "VALUE"], rows);
         }
         Ok(())
     }
@@ -268,8 +271,8 @@ impl ConfigOwnerArgs {
         for (kind, name, is_default) in parts {
             match (name, is_default) {
                 (None, false) => {}
-                (Some(_), true) => return Err(format!("give --{0} or --default-{0}, not both", kind.name())),
-                (Some(name), _) if name.is_empty() => return Err(format!("--{} is empty", kind.name())),
+                (Some(_), true) => return Err(format!("specify --{0} or --default-{0}, not both", kind.name())),
+                (Some(name), _) if name.is_empty() => return Err(format!("--{} must not be empty", kind.name())),
                 (name, _) => drop(quota.0.insert(kind, name.clone())),
             }
         }
@@ -286,8 +289,8 @@ impl ConfigOwnerArgs {
         let flags = "--topic, --broker, --cluster, --group, --user, --client-id, --ip and --quotas";
         match owners.pop() {
             Some(owner) if owners.is_empty() && !is_mixed => Ok(owner),
-            Some(_) => Err(format!("give only one of {flags}; --user and --client-id may go together")),
-            None => Err(format!("say whose settings are meant, with one of {flags}")),
+            Some(_) => Err(format!("specify only one of {flags}; --user and --client-id can be combined")),
+            None => Err(format!("specify an entity with one of {flags}")),
         }
     }
 }
@@ -306,7 +309,7 @@ pub(super) async fn configs_of(client: &KafkaClient, of: &ConfigResource) -> Res
 pub(super) fn quota_change<'a>(of: &QuotaOwner, change: &'a ConfigChange) -> Result<(&'a str, Option<f64>), String> {
     let ConfigChange { name, value } = change;
     if !of.keys().contains(&name.as_str()) {
-        return Err(format!("{name} is no quota of {of}, which can have {}", of.keys().join(", ")));
+        return Err(format!("{name} is not a valid quota for {of}: expected one of {}", of.keys().join(", ")));
     }
     let number = |text: &String| {
         let limit = text.trim().parse::<f64>().ok().filter(|limit| limit.is_finite());

@@ -27,97 +27,98 @@ const FORMATTERS: [&str; 2] =
 const FIXED: [(&str, &str); 3] =
     [("group.protocol", "classic"), ("group.instance.id", ""), ("interceptor.classes", "")];
 
-/// What kafka-console-consumer.sh does: print the records of a topic.
+/// Print the records of a topic, like kafka-console-consumer.sh.
 ///
 /// Example: kafka-console-consumer --topic orders --from-beginning --formatter-property print.key=true
 ///
-/// Unlike Kafka's tool, it joins no group unless one is named.
+/// Unlike Kafka's tool, it joins a consumer group only if you specify one.
 #[derive(Args)]
 #[command(infer_long_args = true)]
 pub(super) struct ConsoleConsumerArgs {
-    /// Brokers to begin with [default: localhost:9092]
+    /// The bootstrap servers to connect to [default: localhost:9092]
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
 
-    /// The topic to read. It is created if the broker allows that, and else waited for.
+    /// The topic to consume. A missing topic is created if the broker allows it; otherwise the command waits for it.
     #[arg(long, required_unless_present = "include")]
     topic: Option<String>,
 
-    /// Read all topics whose names fit this regular expression of Java.
+    /// Consume all topics that match this Java regular expression.
     #[arg(long, alias = "whitelist", value_name = "PATTERN", conflicts_with_all = ["topic", "partition"])]
     include: Option<String>,
 
-    /// Begin with the oldest record, where the group has no offset.
+    /// Start from the earliest record if the group has no committed offset.
     #[arg(long)]
     from_beginning: bool,
 
-    /// Only this partition.
+    /// Consume only this partition.
     #[arg(long, value_name = "N", conflicts_with = "group")]
     partition: Option<i32>,
 
-    /// Where to begin in that partition: an offset, earliest or latest.
+    /// The offset to start from in that partition: a number, earliest or latest.
     #[arg(long, requires = "partition", conflicts_with = "from_beginning", value_parser = offset)]
     offset: Option<LogPosition>,
 
-    /// Join this consumer group, go on from its offsets, and commit what is printed.
+    /// Join this consumer group, resume from its committed offsets, and commit the offsets of printed records.
     #[arg(long)]
     group: Option<String>,
 
-    /// End after this many records.
+    /// Exit after this many records.
     #[arg(long, value_name = "N", allow_negative_numbers = true)]
     max_messages: Option<i64>,
 
-    /// End when no record has come for so long.
+    /// Exit if no record arrives for this many milliseconds.
     #[arg(long, value_name = "MS", allow_negative_numbers = true)]
     timeout_ms: Option<i64>,
 
-    /// With read_committed, records of open and aborted transactions are left out [default: read_uncommitted]
+    /// The isolation level. read_committed omits records of open and aborted transactions [default: read_uncommitted]
     #[arg(long, value_name = "LEVEL", value_parser = ISOLATION_LEVELS)]
     isolation_level: Option<String>,
 
-    /// How records are printed: print.timestamp, print.partition, print.offset, print.headers, print.key, print.value,
-    /// key.separator, line.separator, headers.separator, null.literal, and key., value. or headers.deserializer
+    /// A formatter property: print.timestamp, print.partition, print.offset, print.headers, print.key, print.value,
+    /// key.separator, line.separator, headers.separator, null.literal, key.deserializer, value.deserializer,
+    /// headers.deserializer
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     formatter_property: Vec<(String, String)>,
 
-    /// A file with such properties.
+    /// A file of formatter properties.
     #[arg(long, value_name = "FILE")]
     formatter_config: Option<PathBuf>,
 
-    /// Only the default formatter is supported.
+    /// The formatter class. Only the default formatter is supported.
     #[arg(long, value_name = "CLASS", value_parser = FORMATTERS, hide_possible_values = true)]
     formatter: Option<String>,
 
-    /// Kafka's deserializer for String, Long, Integer, Short, Double or Float.
+    /// The key deserializer: Kafka's class for String, Long, Integer, Short, Double or Float.
     #[arg(long, value_name = "CLASS")]
     key_deserializer: Option<String>,
 
-    /// The same for values.
+    /// The value deserializer; accepts the same classes.
     #[arg(long, value_name = "CLASS")]
     value_deserializer: Option<String>,
 
-    /// Leave out a record that a deserializer cannot read, and go on.
+    /// Skip records that cannot be deserialized instead of exiting.
     #[arg(long)]
     skip_message_on_error: bool,
 
-    /// Client properties: security.protocol, sasl.*, ssl.*, client.id, group.id, auto.offset.reset, isolation.level,
-    /// enable.auto.commit, allow.auto.create.topics
+    /// A client properties file: security.protocol, sasl.*, ssl.*, client.id, group.id, auto.offset.reset,
+    /// isolation.level, enable.auto.commit, allow.auto.create.topics
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 
-    /// One client property, which wins over the file.
+    /// A client property, which overrides the file.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     command_property: Vec<(String, String)>,
 
-    /// The older name of --formatter-property.
+    /// Deprecated name of --formatter-property.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with = "formatter_property")]
     property: Vec<(String, String)>,
 
-    /// The older name of --command-config.
+    /// Deprecated name of --command-config.
     #[arg(long = "consumer.config", value_name = "FILE", conflicts_with = "command_config")]
     consumer_config: Option<PathBuf>,
 
-    /// The older name of --command-property.
+    /// Deprecated name of --command-property.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with = "command_property")]
     consumer_property: Vec<(String, String)>,
 }
@@ -208,13 +209,13 @@ impl ConsoleConsumerArgs {
         let choice = |key: &str, words: &[&'static str]| match properties.get(key) {
             None => Ok(words[0]),
             Some(value) => (words.iter().copied().find(|word| word.eq_ignore_ascii_case(value.trim())))
-                .ok_or_else(|| format!("the client property {key}={value}: expected {}", words.join(" or "))),
+                .ok_or_else(|| format!("invalid client property {key}={value}: expected {}", words.join(" or "))),
         };
         let groups: BTreeSet<&String> = self.group.iter().chain(properties.get("group.id")).collect();
         if groups.len() > 1 {
             return Err("--group and the client property group.id do not match".into());
         } else if !groups.is_empty() && self.partition.is_some() {
-            return Err("--partition and the client property group.id cannot be given together".into());
+            return Err("--partition and the client property group.id cannot be used together".into());
         }
         let resets = if self.from_beginning { &["earliest"][..] } else { &["latest", "earliest", "none"] };
         let because = |why| if self.from_beginning { format!("{why}, because of --from-beginning") } else { why };
@@ -256,7 +257,7 @@ impl ConsoleConsumerArgs {
         match reset {
             ResetPolicy::Earliest => Ok(LogPosition::Start),
             ResetPolicy::Latest => Ok(LogPosition::End),
-            ResetPolicy::Fail => Err("there is no valid offset to begin with, and auto.offset.reset is none".into()),
+            ResetPolicy::Fail => Err("there is no valid offset to start from, and auto.offset.reset is none".into()),
         }
     }
 }

@@ -25,66 +25,66 @@ const FIXED: [(&str, &str); 4] = [
     ("interceptor.classes", ""),
 ];
 
-/// What kafka-console-producer.sh does: each line of standard input becomes a record.
+/// Produce each line of standard input as a record, like kafka-console-producer.sh.
 ///
 /// Example: kafka-console-producer --topic orders --reader-property parse.key=true --reader-property key.separator=:
 ///
-/// As in Kafka, a record that the broker refuses for its size or content is reported and left out, and the exit code
-/// stays 0; with --sync it ends the command with 1. `ottla produce` always does that.
+/// As in Kafka, a record that the broker rejects for its size or content is reported and skipped, and the exit code is
+/// still 0. With --sync, the command exits with code 1 instead, as `ottla produce` always does.
 #[derive(Args)]
 #[command(infer_long_args = true)]
 pub(super) struct ConsoleProducerArgs {
-    /// Brokers to begin with [default: localhost:9092]
+    /// The bootstrap servers to connect to [default: localhost:9092]
     #[arg(long, alias = "broker-list", value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
 
-    /// The topic to write to.
+    /// The topic to produce to.
     #[arg(long)]
     topic: String,
 
-    /// End at the first record that the broker refuses.
+    /// Exit at the first record that the broker rejects.
     #[arg(long)]
     sync: bool,
 
-    /// How batches are compressed; gzip if no codec follows.
+    /// The compression codec; gzip if the flag has no value.
     #[arg(long, value_name = "CODEC", value_parser = CODECS, num_args = 0..=1, default_missing_value = "gzip")]
     compression_codec: Option<String>,
 
-    /// How lines are read: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator,
+    /// A line reader property: parse.key, key.separator, parse.headers, headers.delimiter, headers.separator,
     /// headers.key.separator, null.marker, ignore.error
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     reader_property: Vec<(String, String)>,
 
-    /// A file with such properties.
+    /// A file of line reader properties.
     #[arg(long, value_name = "FILE")]
     reader_config: Option<PathBuf>,
 
-    /// Client properties: security.protocol, sasl.*, ssl.*, client.id, and partitioner.class for Kafka's
-    /// RoundRobinPartitioner
+    /// A client properties file: security.protocol, sasl.*, ssl.*, client.id, partitioner.class (only Kafka's
+    /// RoundRobinPartitioner)
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 
-    /// One client property, which wins over the file.
+    /// A client property, which overrides the file.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     command_property: Vec<(String, String)>,
 
-    /// The older name of --reader-property.
+    /// Deprecated name of --reader-property.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with = "reader_property")]
     property: Vec<(String, String)>,
 
-    /// The older name of --command-config.
+    /// Deprecated name of --command-config.
     #[arg(long = "producer.config", value_name = "FILE", conflicts_with = "command_config")]
     producer_config: Option<PathBuf>,
 
-    /// The older name of --command-property.
+    /// Deprecated name of --command-property.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with = "command_property")]
     producer_property: Vec<(String, String)>,
 
-    /// Has no effect: all in-sync replicas acknowledge every record.
+    /// Ignored: records are always produced with acks=all.
     #[arg(long, value_name = "ACKS", value_parser = ["all", "-1", "0", "1"], allow_hyphen_values = true)]
     request_required_acks: Option<String>,
 
-    /// These tune how Java's producer waits and buffers, and have no effect.
+    /// Ignored: these flags tune the timeouts and buffers of the Java producer.
     #[arg(long, value_name = "N", visible_aliases = [
         "timeout", "request-timeout-ms", "message-send-max-retries", "retry-backoff-ms", "metadata-expiry-ms",
         "max-block-ms", "max-memory-bytes", "max-partition-memory-bytes", "socket-buffer-size",

@@ -19,18 +19,19 @@ use ottla_tools::records::{
 };
 
 pub(super) const ISOLATION_LEVELS: [&str; 2] = ["read_committed", "read_uncommitted"];
-const RANGE: &str = "Which records";
-const OUTPUT: &str = "How they are printed";
+const RANGE: &str = "Record selection";
+const OUTPUT: &str = "Output options";
 
-/// Print the records of a topic: new ones as they come, or a range by offset or time.
+/// Consume records from a topic and print them.
 ///
-/// It joins no group and commits nothing, unless --group names one. Records of one partition come in their order.
+/// Prints new records as they arrive, or a range selected by offset or time. Records are in order within each
+/// partition. Without --group, the command joins no consumer group and commits no offsets.
 ///
-/// A POSITION is start, end, an offset, a span before now (-90s, -15m, -2h, -7d), a time with its zone
-/// (2026-02-05T19:14:00Z), a date in UTC, or @ and milliseconds since 1970. It holds for each partition; an offset
-/// outside a partition stands for its nearer end.
+/// A POSITION is start, end, an offset, a relative time (-90s, -15m, -2h, -7d), a timestamp with a time zone
+/// (2026-02-05T19:14:00Z), a date in UTC, or @ followed by Unix time in milliseconds. It applies to each partition. An
+/// out-of-range offset is clamped to the start or end of the partition.
 ///
-/// Exit code: 0 done, 1 an error, 2 the command line is wrong. A signal before the end of a range gives 130 or 143.
+/// Exit codes: 0 success, 1 failure, 2 invalid command line, 130 or 143 interrupted before the end of the range.
 #[derive(Args)]
 #[command(after_help = "Examples:
   ottla consume orders --from-beginning --keys
@@ -40,52 +41,52 @@ const OUTPUT: &str = "How they are printed";
   ottla consume orders --until end --json | jq -r .key
   ottla consume orders --group billing --from-beginning --timeout 5s")]
 pub(super) struct ConsumeArgs {
-    /// The topic to read.
+    /// The topic to consume.
     topic: String,
 
-    /// Begin with the oldest record. With --group: where the group has no offset.
+    /// Start from the earliest record. With --group, this applies only to partitions without a committed offset.
     #[arg(long, short = 'b', conflicts_with_all = ["from", "last"], help_heading = RANGE)]
     from_beginning: bool,
 
-    /// Begin here [default: end; with --until: start]
+    /// Start from this position [default: end; with --until: start]
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, conflicts_with = "last", help_heading = RANGE)]
     from: Option<String>,
 
-    /// End before this position, and at the present end at the latest.
+    /// Stop before this position, or at the current end of the partition if that comes first.
     #[arg(long, visible_alias = "to", value_name = "POSITION", allow_hyphen_values = true, help_heading = RANGE)]
     until: Option<String>,
 
-    /// Print the last N records of each partition, and end.
+    /// Print the last N records of each partition and exit.
     #[arg(long, value_name = "N", help_heading = RANGE)]
     last: Option<u64>,
 
-    /// With --last: go on with new records.
+    /// With --last: keep printing new records as they arrive.
     #[arg(long, short, requires = "last", conflicts_with = "until", help_heading = RANGE)]
     follow: bool,
 
-    /// Only these partitions.
+    /// Consume only these partitions.
     #[arg(long, short, value_name = "N,...", value_delimiter = ',', help_heading = RANGE)]
     partition: Vec<i32>,
 
-    /// End after this many records.
+    /// Exit after this many records.
     #[arg(long, short = 'n', value_name = "N", help_heading = RANGE)]
     max_messages: Option<u64>,
 
-    /// End when no record has come for so long: 500ms, 10s, 5m.
-    #[arg(long, value_name = "SPAN", value_parser = span, help_heading = RANGE)]
+    /// Exit if no record arrives for this long, such as 500ms, 10s or 5m.
+    #[arg(long, value_name = "DURATION", value_parser = span, help_heading = RANGE)]
     timeout: Option<Duration>,
 
-    /// With read_uncommitted, records of open and aborted transactions are printed too.
+    /// The isolation level. read_uncommitted includes records of open and aborted transactions.
     #[arg(long, value_name = "LEVEL", value_parser = ISOLATION_LEVELS, default_value = "read_committed")]
     #[arg(help_heading = RANGE)]
     isolation_level: String,
 
-    /// Join this consumer group, go on from its offsets, and commit what is printed.
+    /// Join this consumer group, resume from its committed offsets, and commit the offsets of printed records.
     #[arg(long, short, conflicts_with_all = ["from", "until", "last", "partition"], help_heading = RANGE)]
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
 
-    /// Print the time of each record, in UTC.
+    /// Print each record's timestamp, in UTC.
     #[arg(long, help_heading = OUTPUT)]
     timestamps: bool,
 
@@ -97,18 +98,18 @@ pub(super) struct ConsumeArgs {
     #[arg(long, help_heading = OUTPUT)]
     headers: bool,
 
-    /// Print the key. A missing key, and the value of a tombstone, are printed as null.
+    /// Print the key. Null keys and tombstone values are printed as null.
     #[arg(long, short, help_heading = OUTPUT)]
     keys: bool,
 
-    /// What stands between those parts and the value [default: a tab]
+    /// The separator between the printed fields [default: tab]
     #[arg(long, value_name = "TEXT", value_parser = separator, help_heading = OUTPUT)]
     separator: Option<String>,
 
-    /// Print each record whole as a JSON object, which `ottla produce --json` reads back without loss.
+    /// Print each record as a JSON object, which `ottla produce --json` can read back losslessly.
     ///
-    /// The fields are topic, partition, offset, timestamp, key, value and headers. Bytes that are not UTF-8 stand in
-    /// key_base64 or value_base64 instead.
+    /// The fields are topic, partition, offset, timestamp, key, value and headers. A key or value that is not valid
+    /// UTF-8 is printed as key_base64 or value_base64 instead.
     #[arg(long, conflicts_with = "separator", help_heading = OUTPUT)]
     json: bool,
 
@@ -130,11 +131,13 @@ impl ConsumeArgs {
             None => self.client.connect(env).await.map(|client| [client.clone(), client])?,
         };
         if client.topic(&self.topic).await?.is_none() {
-            return Err(format!("topic {} does not exist; ottla topics --list shows those that do", self.topic));
+            return Err(format!("topic {} does not exist; list topics with `ottla topics --list`", self.topic));
         }
         let is_at_end = matches!(plan.from, RangeStart::At(LogPosition::End)) && self.group.is_none();
         if is_at_end && plan.until.is_none() && io::stdout().is_terminal() {
-            print_error("Waiting for new records; --from-beginning prints the older ones too. Ctrl-C ends.");
+            print_error(
+                "Waiting for new records (use --from-beginning to include existing ones). Press Ctrl-C to exit.",
+            );
         }
         let (stop, has_end) = (StopRequest::default(), plan.until.is_some() || self.max_messages.is_some());
         let printer = RecordPrinter::new(self.format(), record_output()?, self.max_messages);
@@ -167,7 +170,7 @@ impl ConsumeArgs {
         | (Some(LogPosition::Time(first)), Some(LogPosition::Time(end))) = (from, until)
             && first > end
         {
-            return Err("--from lies behind --until".into());
+            return Err("--from must not be after --until".into());
         }
         let default = if self.from_beginning || until.is_some() { LogPosition::Start } else { LogPosition::End };
         Ok(RangePlan {
@@ -202,6 +205,6 @@ pub(super) fn visible(level: &str) -> Visible {
 }
 
 pub(super) fn span(text: &str) -> Result<Duration, &'static str> {
-    let ms = parse_span_ms(text).filter(|ms| *ms > 0).ok_or("expected a span with its unit, such as 500ms or 10s")?;
+    let ms = parse_span_ms(text).filter(|ms| *ms > 0).ok_or("expected a duration with a unit, such as 500ms or 10s")?;
     Ok(Duration::from_millis(ms.unsigned_abs()))
 }

@@ -15,36 +15,36 @@ use ottla_base::env::Env;
 use ottla_config::Sources;
 use ottla_dev::{DevAddresses, DevFailure, DevOptions, FAULTS_PORT, NODES_MAX, TopicWish, WatchedProcess};
 
-/// Run a throw-away broker for tests, with schema registry, REST proxy and console.
+/// Run a temporary broker for tests, with schema registry, REST proxy and console.
 ///
-/// Its data is in a temporary directory that is removed at the end. It listens on 127.0.0.1 only, does not sync, and
-/// does not wait at a group's first rebalance. `ottla fault` makes it misbehave. Settings come from --config and
-/// --override, not from variables. Ctrl-C, SIGTERM and SIGHUP end it.
+/// Data is stored in a temporary directory that is deleted on exit. The broker listens only on 127.0.0.1, does not
+/// fsync, and does not delay a group's first rebalance. Use `ottla fault` to inject faults. Settings are read from
+/// --config and --override, not from environment variables. Stop it with Ctrl-C, SIGTERM or SIGHUP.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   ottla dev orders payments:6                          # localhost:9092, with two topics
   ottla dev --nodes 3 -o auto.create.topics.enable=false
-  ottla dev --free-ports --json --exit-with-parent     # for a test that reads the first line")]
+  ottla dev --free-ports --json --exit-with-parent     # for tests: prints the addresses as JSON")]
 pub(super) struct DevArgs {
-    /// Topics that exist when it is ready.
+    /// The topics to create at startup.
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_delimiter = ',')]
     topics: Vec<TopicWish>,
 
-    /// The same, as other commands spell it.
+    /// Alias for the TOPIC arguments.
     #[arg(long, alias = "topics", value_delimiter = ',', hide = true)]
     topic: Vec<TopicWish>,
 
-    /// Run a cluster of so many nodes. From 3 on, topics have three replicas and survive the loss of a node.
+    /// The number of nodes. With 3 or more, topics have three replicas and survive the loss of one node.
     #[arg(long, value_name = "N", default_value_t = 1)]
     #[arg(value_parser = value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
     nodes: u16,
 
-    /// Take free ports, not 9092, 8081 (registry), 8082 (proxy), 9480 (console), 9404 (metrics) and 9490 (faults).
+    /// Use free ports instead of 9092, 8081 (registry), 8082 (proxy), 9480 (console), 9404 (metrics) and 9490 (faults).
     #[arg(long)]
     free_ports: bool,
 
-    /// The port for Kafka clients, also with --free-ports. Further nodes take the ports after it.
+    /// The port for Kafka clients, even with --free-ports. Additional nodes use the following ports.
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     port: Option<u16>,
 
@@ -52,7 +52,7 @@ pub(super) struct DevArgs {
     #[arg(long)]
     json: bool,
 
-    /// End when the parent process ends, however that happens; or when the process with this id does.
+    /// Exit when the parent process, or the process with this PID, exits for any reason.
     #[arg(long, value_name = "PID", require_equals = true, value_parser = value_parser!(i32).range(1..))]
     exit_with_parent: Option<Option<i32>>,
 }
@@ -85,7 +85,7 @@ impl DevArgs {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(DevFailure::Usage(why)) => refuse(&why, 2),
                 Err(DevFailure::Failed(why)) if why.contains("Address already in use") && !free_ports => {
-                    refuse(&format!("{why}. --free-ports takes other ports"), 1)
+                    refuse(&format!("{why}. Use --free-ports to pick unused ports"), 1)
                 }
                 Err(DevFailure::Failed(why)) => refuse(&why, 1),
             }

@@ -10,23 +10,23 @@ use ottla_base::env::Env;
 use ottla_client::Address;
 use ottla_tools::doctor::{self, Target};
 
-/// Probe any Kafka broker, Ottla or not: which APIs and versions it serves, and how it behaves, beside Kafka 4.4.
+/// Compare any Kafka broker's API versions and behavior with Kafka 4.4.
 ///
-/// Without --write nothing is changed. For a listener with TLS or SASL, name a client properties file
-/// with --command-config; a probe that its user is not allowed to make is shown as a difference.
+/// Nothing is changed unless you pass --write. For a listener with TLS or SASL, specify a client properties file with
+/// --command-config. A probe that the user is not authorized to run is reported as a difference.
 ///
-/// Of an Ottla broker it also lists the conditions of health that hold, such as uploads to the tier that fail. They do
-/// not change the exit code: `ottla status` judges them.
+/// For an Ottla broker, active health conditions such as failing tiered storage uploads are also listed. They do not
+/// affect the exit code; use `ottla status` for health checks.
 ///
-/// Exit code: 0 all is as in Kafka 4.4, 1 something is missing or differs, 2 the broker cannot be asked.
+/// Exit codes: 0 the broker matches Kafka 4.4, 1 something is missing or different, 2 the broker could not be queried.
 #[derive(Args)]
 pub(super) struct Doctor {
-    /// The broker to probe [default: the first of the profile, else localhost:9092]
+    /// The broker to probe [default: the profile's first bootstrap server, or localhost:9092]
     #[arg(value_name = "HOST:PORT")]
     address: Option<String>,
 
-    /// Also create a topic of a random name, write to it in every codec and as an idempotent producer, read it back
-    /// and delete it. In a cluster, name the broker as it advertises itself, so that it can be made the leader.
+    /// Also test writes: create a topic with a random name, produce to it with every codec and with idempotence, read
+    /// it back, and delete it. In a cluster, specify the broker's advertised address so that it can be made the leader.
     #[arg(long)]
     write: bool,
 

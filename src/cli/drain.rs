@@ -15,42 +15,42 @@ use ottla_tools::balancing::{self, BalancingError, BalancingOrders, DrainStandin
 /// The flags that need an id.
 const FLAGS_OF_ORDERS: [&str; 5] = ["wait", "remove", "cancel", "dry_run", "throttle"];
 
-/// Move all replicas and leaderships off brokers, and remove them if asked.
+/// Move all replicas and leaders off brokers, and optionally remove the brokers.
 ///
-/// The active controller does the work, a few partitions at a time and throttled, whether or not this command waits. A
-/// drained broker takes no new replicas until it is removed or its drain is cancelled. Without an id, the command shows
-/// the drains that are in force.
+/// The active controller reassigns a few partitions at a time, with a throttle, whether or not this command waits. A
+/// drained broker is assigned no new replicas until it is removed or the drain is cancelled. Without an ID, the command
+/// shows the active drains.
 ///
-/// It needs Describe and AlterConfigs on the cluster, and for --remove also Alter.
+/// Requires Describe and AlterConfigs on the cluster. --remove also requires Alter.
 #[derive(Args)]
 #[command(group(ArgGroup::new("order").args(FLAGS_OF_ORDERS).multiple(true).requires("ids")))]
 #[command(after_help = "\
 Exit codes:
-  0  the drain is ordered; with --wait it is done
-  1  it was refused or cancelled, or it is stuck until you act; a stuck drain stays in force
-  2  the command line is wrong
+  0  the drain started; with --wait, it completed
+  1  the drain was rejected or cancelled, or is stuck and needs your action; a stuck drain stays active
+  2  invalid command line
 
 Examples:
-  ottla drain 4 --dry-run                # what would move, and how long it takes
+  ottla drain 4 --dry-run                # show the plan and its estimated duration
   ottla drain 4 --wait --throttle 100MB
   ottla drain 4 5 --remove               # afterwards, stop their processes
-  ottla drain                            # how far it is
+  ottla drain                            # show progress
   ottla drain 4 --cancel")]
 pub(super) struct DrainArgs {
-    /// The node.id of each broker
+    /// The IDs of the brokers to drain
     #[arg(value_name = "ID", value_delimiter = ',', allow_negative_numbers = true)]
     #[arg(value_parser = clap::value_parser!(i32).range(0..))]
     ids: Vec<i32>,
 
-    /// Show the progress until the brokers are empty. Ctrl-C leaves the drain running
+    /// Show progress until the brokers are empty. Ctrl-C does not cancel the drain
     #[arg(long)]
     wait: bool,
 
-    /// Wait, then remove each node from the voters and unregister its broker. It can be repeated after an interruption
+    /// Wait, then remove each node from the quorum voters and unregister its broker. Safe to rerun if interrupted
     #[arg(long)]
     remove: bool,
 
-    /// End the drain and its moves. What has moved stays where it is
+    /// Cancel the drain and its reassignments. Completed reassignments are not reverted
     #[arg(long, conflicts_with_all = ["wait", "remove", "dry_run", "throttle"])]
     cancel: bool,
 
@@ -90,10 +90,10 @@ impl DrainArgs {
         let ended = Vec::from_iter(draining.iter().copied().filter(|id| self.ids.contains(id)));
         if ended.is_empty() {
             let (asked, draining) = (subject(&self.ids), named("broker", &draining));
-            return Err(format!("{asked} not draining, so nothing was changed. A drain is in force for {draining}"));
+            return Err(format!("{asked} not draining, so nothing was changed. Currently draining: {draining}"));
         }
         balancing::cancel_drain(client, &ended).await?;
-        self.shared.say(format!("{} not draining any more. `ottla balance` moves replicas back", subject(&ended)));
+        self.shared.say(format!("{} no longer draining. Run `ottla balance` to move replicas back", subject(&ended)));
         self.shared.print_if_json(&self.plan(client, &[]).await?);
         Ok(())
     }
@@ -103,7 +103,7 @@ impl DrainArgs {
         let leavers = self.leavers(client, &plan).await?;
         let (brokers, obstacles) = (&leavers.brokers, leavers.lasting_obstacles(&plan));
         if !leavers.absent.is_empty() {
-            self.shared.say(format!("{} removed already", subject(&leavers.absent)));
+            self.shared.say(format!("{} already removed", subject(&leavers.absent)));
         }
         let waits = (self.wait || self.remove) && !self.shared.dry_run && obstacles.is_empty();
         match brokers.is_empty() {
@@ -122,11 +122,11 @@ impl DrainArgs {
             return Err(stuck(brokers, &obstacles));
         }
         if !waits {
-            self.shared.say(format!("{} draining. `ottla drain` shows the progress", subject(brokers)));
+            self.shared.say(format!("{} draining. Run `ottla drain` to check progress", subject(brokers)));
             return Ok(ExitCode::SUCCESS);
         }
-        let again = if self.remove { "finishes the removal" } else { "waits again" };
-        let goes_on = format!("The drain goes on. The same command {again}, and --cancel ends the drain.");
+        let again = if self.remove { "finish the removal" } else { "keep waiting" };
+        let goes_on = format!("The drain continues. Rerun this command to {again}, or use --cancel to stop.");
         unless_interrupted(signals, &goes_on, Box::pin(self.finish(client, &leavers, &goes_on))).await
     }
 
@@ -147,10 +147,10 @@ impl DrainArgs {
             return Err(format!("The drain would be stuck. Nothing was changed.{}", reasons(obstacles)));
         }
         if !leavers.voters.is_empty() {
-            self.shared.say(format!("At the end, {} would leave the quorum", named("voter", &leavers.voters)));
+            self.shared.say(format!("After the drain, {} would leave the quorum", named("voter", &leavers.voters)));
         }
         if self.remove && !leavers.brokers.is_empty() {
-            self.shared.say(format!("At the end, {} would be unregistered", named("broker", &leavers.brokers)));
+            self.shared.say(format!("After the drain, {} would be unregistered", named("broker", &leavers.brokers)));
         }
         self.shared.say("Nothing was changed");
         Ok(())
@@ -183,8 +183,8 @@ impl DrainArgs {
 fn stuck(brokers: &[i32], obstacles: &[Obstacle]) -> String {
     let (reasons, ids) = (reasons(obstacles), id_list(brokers, " "));
     format!(
-        "The drain is stuck.{reasons}\nIt stays in force: it moves what it can, and goes on by itself when that \
-         changes. Until then no new topic gets a replica there, so one that needs every broker is refused. \
-         `ottla drain {ids} --cancel` ends it."
+        "The drain is stuck.{reasons}\nIt stays active, moves the replicas that it can, and resumes automatically once \
+         this is resolved. Until then, new topics get no replicas on draining brokers, so creating a topic that needs \
+         every broker fails. To cancel the drain, run `ottla drain {ids} --cancel`."
     )
 }

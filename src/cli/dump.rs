@@ -11,25 +11,26 @@ use super::offline_keys::{KeyRingArgs, LoadConfig};
 use super::refuse;
 use ottla_offline::DumpRequest;
 
-/// Print what data directories hold that no broker is running on: partitions and their batches, records if asked for.
+/// Print the partitions, batches and records in a stopped node's data directories.
 ///
-/// Records of __consumer_offsets and __transaction_state are decoded. Nothing is written. Exit code: 0 printed, 2 it
-/// could not be read.
+/// Records in __consumer_offsets and __transaction_state are decoded. The directories are not modified.
+///
+/// Exit codes: 0 success, 2 the data could not be read.
 #[derive(Args)]
 pub(super) struct DumpArgs {
-    /// The data directories of one node (all that log.dirs names), or a backup.
+    /// All data directories (log.dirs) of one node, or a backup.
     #[arg(required = true, value_name = "DATA_DIR")]
     directories: Vec<PathBuf>,
 
-    /// Only this topic.
+    /// Print only this topic.
     #[arg(long)]
     topic: Option<String>,
 
-    /// Only this partition.
+    /// Print only this partition.
     #[arg(long)]
     partition: Option<i32>,
 
-    /// Only offsets from the first up to, and without, the second; either may be left out.
+    /// Print only this offset range. FROM is inclusive, TO is exclusive, and either can be omitted.
     #[arg(long, value_name = "FROM..TO", value_parser = parse_offsets)]
     offsets: Option<Range<i64>>,
 
@@ -37,8 +38,8 @@ pub(super) struct DumpArgs {
     #[arg(long)]
     records: bool,
 
-    /// Print the metadata log instead: votes, snapshot, entries and their records. Passwords, login settings, SCRAM
-    /// credentials and the values of unknown settings are hidden.
+    /// Print the metadata log instead: votes, snapshot, entries and their records. Passwords, authentication settings,
+    /// SCRAM credentials and the values of unknown settings are hidden.
     #[arg(long)]
     metadata: bool,
 

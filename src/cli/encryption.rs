@@ -18,18 +18,20 @@ use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_tools::receipt::root_keys;
 
-const SAME_ROOT: &str = "the root key has not changed, so do not remove it. Put the new key first in the source of \
-    every node. A variable changes only with a restart; after that, add --restarted";
-const PRICE_OF_DELETED: &str = "No backup of an encrypted topic that has been deleted can be read afterwards.";
+const SAME_ROOT: &str = "the root key has not changed, so do not remove it. List the new key first in the root key \
+    source of every node. If the source is an environment variable, restart the nodes and then add --restarted";
+const PRICE_OF_DELETED: &str = "All backups of deleted encrypted topics will become unreadable.";
 
-/// Show how far topics are encrypted at rest, and rotate or retire their keys.
+/// Show the status of encryption at rest, and rotate or retire keys.
 ///
-/// Keys change while the brokers serve. Each change is an order, as an erasure is: it ends with a receipt, and `ottla
-/// erase --list` shows it. To look needs Describe on the cluster, and to change keys Alter, with Describe on the
-/// topic for the receipt.
+/// Keys are changed without downtime. Like an erasure, each change runs as a job that produces a receipt and appears in
+/// `ottla erase --list`.
+///
+/// Showing the status requires Describe on the cluster. Changing keys requires Alter on the cluster, and Describe on
+/// the topic for the receipt.
 #[derive(Args)]
 #[command(after_help = "\
-Exit codes: 0 done, 1 refused or not confirmed, 2 the command line is wrong, 3 something is not reached yet.
+Exit codes: 0 success, 1 rejected or not confirmed, 2 invalid command line, 3 the job is not complete yet.
 
 Examples:
   (umask 077; ottla encryption new-root-key > root.key)    # for ottla.encryption.root.key=file:root.key
@@ -47,18 +49,21 @@ pub(super) struct EncryptionArgs {
 
 #[derive(Subcommand)]
 enum EncryptionVerb {
-    /// Show the root key of each broker by its fingerprint, and the encrypted topics (the default)
+    /// Show each broker's root key fingerprint and the encrypted topics (the default)
     Status,
-    /// Print a new random root key. It asks no cluster
+    /// Generate and print a random root key. Does not connect to a cluster
     NewRootKey,
-    /// Give a topic a new key for new data. Old data and backups stay readable
+    /// Rotate a topic's key for new data. Existing data and backups stay readable
     Rotate {
+        /// The topic whose key to rotate
         #[arg(long)]
         topic: String,
     },
-    /// Rewrite a topic under a new key and destroy the old ones, so that no older backup of it can be read. Asks first
+    /// Re-encrypt a topic with a new key and destroy its old keys, making older backups of it unreadable. Asks for
+    /// confirmation
     #[command(group(ArgGroup::new("whose").args(["topic", "deleted"]).required(true)))]
     Retire {
+        /// The topic whose keys to retire
         #[arg(long)]
         topic: Option<String>,
 
@@ -66,9 +71,9 @@ enum EncryptionVerb {
         #[arg(long)]
         deleted: bool,
     },
-    /// Wrap all keys under a new root key. First put it before the old one in the source of every node
+    /// Rewrap all keys with a new root key. First list the new key before the old one in every node's root key source
     RotateRoot {
-        /// The nodes were restarted with the new key, so it is no mistake if the fingerprint stays
+        /// Accept an unchanged fingerprint, because the nodes were already restarted with the new key
         #[arg(long)]
         restarted: bool,
     },
@@ -96,7 +101,7 @@ impl EncryptionArgs {
             let found = if topic.is_empty() { None } else { Some(client.metadata(Some(&[topic])).await?) };
             let denied = ErrorCode::TopicAuthorizationFailed.code();
             if found.is_some_and(|found| found.topics.iter().any(|it| it.error_code == denied)) {
-                return Err(format!("you lack the right Describe on the topic {topic}, and nothing was changed"));
+                return Err(format!("missing Describe permission on topic {topic}; nothing was changed"));
             }
             if let Some(price) = price {
                 print_error(price);
@@ -136,7 +141,7 @@ impl EncryptionArgs {
         let needed = needed_root_keys(&answers);
         let verdict = needed.iter().find(|it| !it.missing_on.is_empty()).map_or(Ok(ExitCode::SUCCESS), |it| {
             Err(format!(
-                "the bucket needs the root key {}, which not every node has. Add it to the source of \
+                "the bucket requires root key {}, which is missing on some nodes. Add it to the source of \
                  ottla.encryption.root.key, after the current key",
                 it.tier.fingerprint
             ))
@@ -151,7 +156,7 @@ impl EncryptionArgs {
         print_line("");
         if !needed.is_empty() {
             print_table(
-                &["NEEDED ROOT KEY", "NODES", "KEYS IN THE TIER", "RESTORE POINTS", "MISSING ON"],
+                &["REQUIRED ROOT KEY", "NODES", "KEYS IN THE TIER", "RESTORE POINTS", "MISSING ON"],
                 needed.iter().map(NeededRootKey::row),
             );
             print_line("");
@@ -162,10 +167,10 @@ impl EncryptionArgs {
         };
         match topics.is_empty() {
             true => print_line(
-                "No topic is encrypted, among those that you may describe. Encryption requires \
+                "No topic that you are authorized to describe is encrypted. Encryption requires \
                  ottla.encryption.root.key and ottla.encrypt=true.",
             ),
-            false => print_table(&["TOPIC", "KEY OF ORDER", "REPLICAS WHOLLY ENCRYPTED"], topics.iter().map(row)),
+            false => print_table(&["TOPIC", "KEY GENERATION", "FULLY ENCRYPTED REPLICAS"], topics.iter().map(row)),
         }
         verdict
     }

@@ -18,62 +18,67 @@ use ottla_client::facts::all_orders;
 use ottla_tools::receipt::{Receipt, order_text};
 
 /// What it costs to retire the keys of a topic.
-pub(super) const PRICE_OF_RETIRING: &str = "Retiring rewrites the whole topic under a new encryption key, and destroys \
-    the old ones. Every older backup of this topic then cannot be read any more, for all of its records. Make a new \
-    backup afterwards.";
+pub(super) const PRICE_OF_RETIRING: &str = "Retiring re-encrypts the whole topic with a new key and destroys the \
+    old keys. All records of this topic in older backups become unreadable. Create a new backup afterwards.";
 
-const KEY_AS_WRITTEN: &str = "which would count as part of the key. Nothing was changed. Write one bare key in each \
-    line, or give such a key with --key or --hex";
+const KEY_AS_WRITTEN: &str = "which would be treated as part of the key. Nothing was changed. Put one bare key on each \
+    line, or specify such keys with --key or --hex";
 
-/// Remove the records with certain keys from a topic, on every replica and in the tier.
+/// Permanently erase records by key, for example for a GDPR erasure request.
 ///
-/// Consumers stop getting them at once; then every broker rewrites what holds them. Offsets and transactions stay as
-/// they are, and so do records that are written later. Only hashes of the keys leave this command. It ends with a
-/// receipt of what was reached and what was not, which `ottla verify --receipt` proves again.
+/// Erases the records with the given keys from one topic, on every replica and in tiered storage. Use it to fulfill
+/// "right to be forgotten" requests. Consumers stop receiving the records immediately, and every broker then rewrites
+/// the files that contain them. Offsets, transactions and records produced later are not affected. Only hashes of the
+/// keys are sent to the cluster.
 ///
-/// It needs Delete on the topic, and for --retire-keys also Alter on the cluster.
+/// The erasure runs as a job and produces a receipt that lists where the records were and were not erased. Check it
+/// independently with `ottla verify --receipt`. Existing backups still contain the records, unless the topic is
+/// encrypted and you use --retire-keys.
+///
+/// Requires Delete on the topic. --retire-keys also requires Alter on the cluster.
 #[derive(Args)]
 #[command(group(ArgGroup::new("what").args(["topic", "order", "list"]).required(true)))]
 #[command(group(ArgGroup::new("which").args(["keys", "keys_file"]).multiple(true).requires("topic")))]
 #[command(after_help = "\
 Exit codes:
-  0  every broker and the tier have done it
-  1  it was refused or not confirmed, or the receipt could not be stored
-  2  the command line is wrong
-  3  something is not reached yet; the order stays in force
+  0  the job completed on every broker and in tiered storage
+  1  the request was rejected or not confirmed, or the receipt could not be saved
+  2  invalid command line
+  3  the job is not complete yet, and continues in the background
 
 Examples:
   ottla erase --topic customers --key alice --key bob
   ottla erase --topic customers --keys-file leavers.txt --retire-keys
   ottla erase --topic events --hex --key 00000000000004d2    # a binary key
   ottla erase --list
-  ottla erase --order 7                                      # wait for it, and get its receipt again")]
+  ottla erase --order 7                                      # wait for job 7 and get its receipt")]
 pub(super) struct EraseArgs {
-    /// The topic; all its partitions are searched
+    /// The topic to erase from. All partitions are searched
     #[arg(long, requires = "which")]
     topic: Option<String>,
 
-    /// A record key, byte for byte; may be given often
+    /// A record key to erase, matched byte for byte; can be repeated
     #[arg(long = "key", value_name = "KEY", allow_hyphen_values = true)]
     keys: Vec<String>,
 
-    /// A file with one key in each line, which keeps them out of the shell's history
+    /// A file with one key per line, which keeps the keys out of your shell history
     #[arg(long, value_name = "FILE")]
     keys_file: Option<PathBuf>,
 
-    /// The keys are written as hexadecimal digits, two for each byte
+    /// Interpret the keys as hexadecimal, two digits per byte
     #[arg(long, requires = "topic")]
     hex: bool,
 
-    /// For an encrypted topic: also destroy its encryption keys, so that no older backup of it can be read. Asks first
+    /// Also destroy the topic's encryption keys, making older backups of it unreadable. Only for encrypted topics; asks
+    /// for confirmation
     #[arg(long, requires = "topic")]
     retire_keys: bool,
 
-    /// Wait for an earlier order, and give its receipt again
+    /// Wait for the job with this number, and print its receipt
     #[arg(long, value_name = "NUMBER")]
     order: Option<u32>,
 
-    /// List all orders, also those of `ottla encryption`
+    /// List all jobs, including those of `ottla encryption`
     #[arg(long)]
     list: bool,
 
@@ -115,7 +120,7 @@ impl EraseArgs {
         }
         let lines = lines.filter(|line| !line.is_empty());
         let bytes = |(text, number): (&str, usize)| match self.hex {
-            true => from_hex(text).ok_or(format!("--hex: key number {number} is not pairs of hexadecimal digits")),
+            true => from_hex(text).ok_or(format!("--hex: key number {number} is not valid hexadecimal")),
             false => Ok(text.as_bytes().to_vec()),
         };
         let texts = self.keys.iter().map(String::as_str).chain(lines);
@@ -123,10 +128,10 @@ impl EraseArgs {
         keys.sort_unstable();
         keys.dedup();
         match keys.len() {
-            0 if self.topic.is_some() => Err("--keys-file: the file has no key, and nothing was changed".into()),
+            0 if self.topic.is_some() => Err("--keys-file: the file contains no keys; nothing was changed".into()),
             count if count > ORDER_KEYS_MAX => {
                 let most = grouped(ORDER_KEYS_MAX as u64);
-                Err(format!("one order takes at most {most} keys, and nothing was changed. Split the file"))
+                Err(format!("a job accepts at most {most} keys; nothing was changed. Split the file"))
             }
             _ => Ok(keys),
         }
@@ -141,7 +146,7 @@ impl EraseArgs {
         };
         match self.shared.json {
             true => print_json(&receipts),
-            false => print_table(&["ORDER", "GIVEN", "STATE", "WHAT"], receipts.iter().map(row)),
+            false => print_table(&["JOB", "STARTED", "STATE", "DESCRIPTION"], receipts.iter().map(row)),
         }
         Ok(())
     }
@@ -151,9 +156,9 @@ impl EraseArgs {
 fn flaw_of(line: &str) -> Option<&'static str> {
     let is_quoted = ['"', '\''].into_iter().any(|quote| line.starts_with(quote) && line.ends_with(quote));
     if line.trim() != line || is_quoted {
-        Some("blanks or quotes around it")
+        Some("surrounding whitespace or quotes")
     } else if line.contains('\t') || line.ends_with([',', ';']) {
-        Some("a tab in it, or a comma or semicolon at its end")
+        Some("a tab, or a trailing comma or semicolon")
     } else {
         line.contains(['\u{a0}', '\u{200b}', '\u{feff}']).then_some("an invisible character, such as a byte order mark")
     }

@@ -17,10 +17,11 @@ use ottla_security::web_access::WebAccess;
 /// Longer than `ottla dev` waits for the effects of an order, so that its reason arrives.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
-/// Make the broker of `ottla dev` misbehave, to test an application.
+/// Inject faults into an `ottla dev` cluster to test an application.
 ///
-/// Each command returns when its fault is in force. An ordinary broker takes no faults. Exit codes: 1 it did not work,
-/// 2 the order is wrong.
+/// Each command returns once the fault is in effect. Regular brokers do not support fault injection.
+///
+/// Exit codes: 0 success, 1 the fault could not be injected, 2 the fault is invalid.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -29,11 +30,11 @@ Examples:
   ottla fault stop-node 2 --abrupt
   ottla fault clear")]
 pub(super) struct FaultArgs {
-    /// The address for faults that `ottla dev` has printed. Default: OTTLA_FAULTS_URL, or else http://127.0.0.1:9490.
+    /// The faults URL printed by `ottla dev`. Defaults to OTTLA_FAULTS_URL, or http://127.0.0.1:9490.
     #[arg(long, global = true)]
     url: Option<String>,
 
-    /// Print the answer as one line of JSON.
+    /// Print the response as one line of JSON.
     #[arg(long, global = true)]
     json: bool,
 
@@ -43,49 +44,52 @@ pub(super) struct FaultArgs {
 
 #[derive(Subcommand)]
 enum FaultVerb {
-    /// Answer the next requests of an API with an error, and do not carry them out.
+    /// Fail the next requests to an API with an error, without processing them.
     Error {
         #[command(flatten)]
         requests: FaultyRequests,
-        /// Kafka's name of the error, such as NOT_LEADER_OR_FOLLOWER, or its number.
+        /// The Kafka error name, such as NOT_LEADER_OR_FOLLOWER, or its numeric code.
         #[arg(allow_negative_numbers = true)]
         error: String,
-        /// Only for this topic, and only requests that name it.
+        /// Fail only this topic, in requests that include it.
         #[arg(long)]
         topic: Option<String>,
     },
-    /// Carry out the next requests of an API, and answer them late.
+    /// Process the next requests to an API, but delay the responses.
     Delay {
         #[command(flatten)]
         requests: FaultyRequests,
-        /// Milliseconds from the arrival of a request until its answer.
+        /// The delay in milliseconds, measured from the arrival of the request.
         ms: u32,
     },
-    /// Carry out the next requests of an API, and close their connections without an answer.
+    /// Process the next requests to an API, then close the connection without responding.
     Drop(FaultyRequests),
-    /// Make another replica the leader of a partition.
+    /// Move a partition's leadership to another replica.
     MoveLeader {
+        /// The topic.
         topic: String,
+        /// The partition.
         #[arg(long, default_value_t = 0)]
         partition: i32,
-        /// The new leader. Default: the next in-sync replica.
+        /// The new leader [default: the next in-sync replica]
         #[arg(long)]
         node: Option<i32>,
     },
     /// Stop a node. It keeps its data and its ports.
     StopNode {
+        /// The node ID.
         node: i32,
-        /// As a crash: without controlled shutdown.
+        /// Simulate a crash by skipping controlled shutdown.
         #[arg(long)]
         abrupt: bool,
     },
-    /// Start a stopped node, or all, and wait until it is in sync.
+    /// Start one or all stopped nodes, and wait until they are in sync.
     StartNode { node: Option<i32> },
-    /// Make a node, or all, refuse records as on a full disk. No disk is really filled.
+    /// Simulate a full disk on one or all nodes, so that they reject records. No disk is actually filled.
     FillDisk { node: Option<i32> },
-    /// End fill-disk for a node, or for all.
+    /// Undo fill-disk on one or all nodes.
     FreeDisk { node: Option<i32> },
-    /// Show the nodes, the faults, and how many requests have met each.
+    /// List the nodes and faults, and how many requests each fault has affected.
     List,
     /// Remove all faults, free all disks and start all nodes.
     Clear,
@@ -93,18 +97,18 @@ enum FaultVerb {
 
 #[derive(Args)]
 struct FaultyRequests {
-    /// Kafka's name of the API, such as Produce, Fetch or OffsetCommit.
+    /// The Kafka API name, such as Produce, Fetch or OffsetCommit.
     api: String,
-    /// For so many requests.
+    /// The number of requests to affect.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     count: u32,
-    /// For all requests, until `ottla fault clear`.
+    /// Affect all requests until `ottla fault clear`.
     #[arg(long, conflicts_with = "count")]
     until_cleared: bool,
-    /// Only requests to this node.
+    /// Affect only requests to this node.
     #[arg(long)]
     node: Option<i32>,
-    /// Only requests with this client.id.
+    /// Affect only requests with this client.id.
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
 }
@@ -123,7 +127,7 @@ impl FaultArgs {
             let answer = send_json(&env, &WebAccess { timeout: TIMEOUT, ..WebAccess::default() }, &request).await;
             let read = |(status, body): (u16, _)| match serde_json::from_slice::<Value>(AsRef::as_ref(&body)) {
                 Ok(answer) if status != 404 => Ok((status, answer)),
-                _ => Err(format!("another server answers, with status {status}")),
+                _ => Err(format!("unexpected response with HTTP status {status}")),
             };
             match answer.and_then(read) {
                 Ok((200, answer)) if self.json => print_json(&answer),
@@ -132,7 +136,7 @@ impl FaultArgs {
                     return refuse(&printable(&cell(&answer["message"])), if status == 400 { 2 } else { 1 });
                 }
                 Err(why) => {
-                    let advice = "Only `ottla dev` takes faults; give its address for them with --url";
+                    let advice = "Only `ottla dev` supports fault injection; specify its faults URL with --url";
                     return refuse(&format!("{base}: {why}. {advice}"), 1);
                 }
             }

@@ -56,7 +56,7 @@ pub(super) fn print_report(report: &GroupReport, findings: &[GroupFinding], now_
         print_table(&["MEMBER", "INSTANCE", "CLIENT", "HOST", "ASSIGNMENT"], rows);
     }
     if let Some(since_ms) = report.counted_since_ms {
-        let heading = if report.rebalances.is_empty() { "No rebalance" } else { "The last rebalances" };
+        let heading = if report.rebalances.is_empty() { "No rebalances" } else { "Recent rebalances" };
         print_line(format!("\n{heading} since {}", timestamp_text(since_ms - since_ms % 1000)));
         report.rebalances.iter().for_each(|rebalance| print_rebalance(rebalance, now_ms));
     }
@@ -68,15 +68,15 @@ pub(super) fn print_plan(plan: &ResetPlan) {
         let (partition, to, lag) = (change.partition.to_string(), change.to.to_string(), planned.lag().to_string());
         vec![change.topic.clone(), partition, known(change.from), to, known(shift), lag, planned.note().to_owned()]
     });
-    print_table(&["TOPIC", "PARTITION", "NOW", "NEW", "CHANGE", "NEW-LAG"], rows);
-    let new = if plan.family.is_none() { " It does not exist yet, and will be created." } else { "" };
+    print_table(&["TOPIC", "PARTITION", "CURRENT", "NEW", "CHANGE", "NEW-LAG"], rows);
+    let new = if plan.family.is_none() { " The group does not exist and will be created." } else { "" };
     print_line(format!("\n{}.{new}", plan.effect()));
 }
 
 fn print_partitions(report: &GroupReport) {
     let has_facts = report.counted_since_ms.is_some();
     let of_facts = if has_facts { &["BEHIND", "TREND", "DELETED-IN"][..] } else { &[] };
-    let headings = [&["TOPIC", "PARTITION", "OFFSET", "END", "LAG"], of_facts, &["READER"]].concat();
+    let headings = [&["TOPIC", "PARTITION", "OFFSET", "END", "LAG"], of_facts, &["CONSUMER"]].concat();
     let row = |it: &ReportedPartition| {
         let mut row = vec![it.topic.clone(), it.partition.to_string()];
         row.extend([it.committed, it.end, it.lag.offsets].map(known));

@@ -17,12 +17,13 @@ use ottla_tools::groups::{
     delete_offsets, overviews_by_admin_api, plan_reset,
 };
 
-const NO_FACTS: &str = "ottla: the coordinator tells no lag in time, trends or rebalances: it is not Ottla, or older.";
+const NO_FACTS: &str =
+    "ottla: time lag, trends and rebalances are unavailable: the coordinator is not Ottla, or is too old.";
 
-/// List groups with their lag, see why one is behind, move its offsets, delete it.
+/// List, describe and delete consumer groups, and reset their offsets.
 ///
-/// It knows classic, consumer, share and streams groups, and works with any Kafka cluster. Lag in time, trends and
-/// rebalances come from Ottla only. Without a command it lists the groups.
+/// Supports classic, consumer, share and streams groups on any Kafka cluster. Time lag, trends and rebalance history
+/// require Ottla brokers. Without a subcommand, the groups are listed.
 #[derive(Args)]
 #[command(after_help = "Examples:
   ottla groups
@@ -33,7 +34,7 @@ pub(super) struct GroupsArgs {
     #[command(subcommand)]
     action: Option<GroupAction>,
 
-    /// Print JSON.
+    /// Print the output as JSON.
     #[arg(long, global = true)]
     json: bool,
 
@@ -45,69 +46,69 @@ pub(super) struct GroupsArgs {
 enum GroupAction {
     /// List the groups with their type, state, members and lag.
     List {
-        /// Only the groups that read this topic, with their lag in it.
+        /// Show only groups that consume this topic, with their lag for it.
         #[arg(long)]
         topic: Option<String>,
     },
-    /// Say how a group is doing: its lag in each partition, its members, why it rebalanced.
+    /// Show a group's lag per partition, its members, and why it rebalanced.
     Describe {
-        /// The id of the group.
+        /// The group ID.
         group: String,
     },
     Seek(SeekArgs),
     Delete(DeleteGroupArgs),
 }
 
-/// Move the offsets of a group that has no members. It shows the change, and then asks.
+/// Reset the offsets of a group that has no active members.
 ///
-/// An offset that a partition does not have becomes its nearest end. With --topic, a group that does not exist is
-/// created, so that its consumers begin where you say.
+/// Shows the change and asks for confirmation. An out-of-range offset is clamped to the start or end of the partition.
+/// With --topic, a group that does not exist is created, so that its consumers start at the given position.
 #[derive(Args)]
 #[command(group = ArgGroup::new("target").required(true), after_help = "Examples:
   ottla groups seek billing --to earliest
   ottla groups seek billing --to 2026-02-05T19:00:00Z --topic orders
-  ottla groups seek billing --shift-by 1 --topic orders:3      skip a record that cannot be processed
+  ottla groups seek billing --shift-by 1 --topic orders:3    # skip a record that cannot be processed
   ottla groups seek billing-v2 --to-group billing --yes")]
 struct SeekArgs {
-    /// The id of the group.
+    /// The group ID.
     group: String,
 
-    /// earliest, latest, an offset, a time such as 2026-02-05T19:00:00Z, or a span before now such as -2h.
+    /// Reset to earliest, latest, an offset, a timestamp such as 2026-02-05T19:00:00Z, or a relative time such as -2h.
     #[arg(long, group = "target", value_name = "POSITION", allow_hyphen_values = true)]
     to: Option<String>,
 
-    /// So many offsets ahead, or back if negative.
+    /// Shift the offsets forward by N, or backward if N is negative.
     #[arg(long, group = "target", value_name = "N", allow_negative_numbers = true)]
     shift_by: Option<i64>,
 
-    /// To the offsets of another group.
+    /// Copy the offsets of another group.
     #[arg(long, group = "target", value_name = "GROUP")]
     to_group: Option<String>,
 
-    /// A topic, or some of its partitions; may be given often [default: all that the group has offsets of]
+    /// A topic, optionally with partitions; can be repeated [default: all partitions with committed offsets]
     #[arg(long, value_name = "TOPIC[:0,1]")]
     topic: Vec<TopicChoice>,
 
-    /// Only show the change.
+    /// Show the change without applying it.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
 
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
 }
 
-/// Delete a group that has no members, or the offsets of a topic that it no longer reads.
+/// Delete a group that has no active members, or its offsets for a topic that it no longer consumes.
 #[derive(Args)]
 struct DeleteGroupArgs {
-    /// The id of the group.
+    /// The group ID.
     group: String,
 
-    /// Keep the group, and delete only its offsets in this topic; may be given often.
+    /// Delete only the group's offsets for this topic; can be repeated.
     #[arg(long)]
     topic: Vec<String>,
 
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short)]
     yes: bool,
 }
@@ -141,8 +142,10 @@ impl GroupsArgs {
         match topic {
             _ if self.json => print_json(&found),
             _ if !found.groups.is_empty() => print_overviews(&found.groups, has_facts),
-            Some(topic) => print_error(&format!("No group that you may describe reads {}.", printable(topic))),
-            None => print_error("There is no group that you may describe."),
+            Some(topic) => {
+                print_error(&format!("No group that you are authorized to describe consumes {}.", printable(topic)))
+            }
+            None => print_error("There are no groups that you are authorized to describe."),
         }
         Ok(())
     }
@@ -173,7 +176,7 @@ impl GroupsArgs {
         if !seek.dry_run {
             let verb = if plan.family.is_some() { "Reset" } else { "Create" };
             let (count, cluster) = (counted(plan.partitions.len(), "partition"), self.client.cluster_name());
-            confirm(&format!("{verb} the offsets of the group {group} in {count} of {cluster}?"), seek.yes)?;
+            confirm(&format!("{verb} the offsets of group {group} for {count} in {cluster}?"), seek.yes)?;
             apply_reset(client, group, &plan.changes()).await?;
         }
         match (self.json, seek.dry_run) {
@@ -192,11 +195,11 @@ impl GroupsArgs {
         let idle = IdleGroup::find(client, group).await?;
         idle.family.ok_or_else(|| no_such(group))?;
         let (count, cluster) = (counted(idle.offsets.len(), "partition"), self.client.cluster_name());
-        confirm(&format!("Delete the group {group}, with its offsets in {count}, from {cluster}?"), *yes)?;
+        confirm(&format!("Delete group {group} and its offsets for {count} from {cluster}?"), *yes)?;
         delete_group(client, group).await?;
         match self.json {
             true => print_json(&json!({"deleted": group})),
-            false => print_line(format!("Deleted the group {}.", printable(group))),
+            false => print_line(format!("Deleted group {}.", printable(group))),
         }
         Ok(())
     }
@@ -207,14 +210,14 @@ impl GroupsArgs {
         let mut names = Vec::from_iter(client.offsets_of_group(&found).await?.into_keys());
         names.retain(|name| topics.contains(&name.topic));
         if let Some(topic) = topics.iter().find(|topic| !names.iter().any(|name| name.topic == **topic)) {
-            return Err(format!("--topic {topic}: the group {group} has no offsets in this topic"));
+            return Err(format!("--topic {topic}: group {group} has no offsets for this topic"));
         }
         let (count, cluster) = (counted(names.len(), "partition"), self.client.cluster_name());
-        confirm(&format!("Delete the offsets of the group {group} in {count} of {cluster}?"), *yes)?;
+        confirm(&format!("Delete the offsets of group {group} for {count} in {cluster}?"), *yes)?;
         delete_offsets(client, &found, &names).await?;
         match self.json {
             true => print_json(&json!({"group": group, "deleted_offsets": topics})),
-            false => print_line(format!("Deleted the offsets of {} in {count}.", printable(group))),
+            false => print_line(format!("Deleted the offsets of {} for {count}.", printable(group))),
         }
         Ok(())
     }
@@ -233,7 +236,7 @@ impl SeekArgs {
 /// The open transactions that hold back consumers of these topics. A failure to find them is only a warning.
 async fn holding_transactions(client: &KafkaClient, topics: &[&str]) -> Vec<GroupFinding> {
     let open = client.open_transactions(Some(topics)).await.unwrap_or_else(|error| {
-        print_error(&format!("ottla: warning: open transactions are not known: {}", printable(&String::from(error))));
+        print_error(&format!("ottla: warning: cannot list open transactions: {}", printable(&String::from(error))));
         Default::default()
     });
     warn_of_silent(&open.silent);
@@ -243,5 +246,5 @@ async fn holding_transactions(client: &KafkaClient, topics: &[&str]) -> Vec<Grou
 }
 
 fn no_such(group: &str) -> String {
-    format!("there is no group {group}; `ottla groups` lists them")
+    format!("group {group} does not exist; list groups with `ottla groups`")
 }

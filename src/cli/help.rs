@@ -14,16 +14,16 @@ const OTHER_CLIENTS: [&str; 4] = ["schemas", "redrive", "restore-topic", "doctor
 
 const FOOTNOTE: &str = "\
 Examples:
-  ottla                                          # a broker on localhost:9092
-  ottla dev                                      # the same for a test: nothing is kept
+  ottla                                          # start a broker on localhost:9092
+  ottla dev                                      # start a temporary broker for tests
   ottla topics create orders --partitions 3
   echo hello | ottla produce orders
   ottla consume orders --from-beginning
-  ottla status --profile production              # ~/.config/ottla/profiles/production.properties
+  ottla status --profile production              # uses ~/.config/ottla/profiles/production.properties
 
-`ottla help COMMAND` explains a command.";
+Use `ottla help COMMAND` for more information on a command.";
 
-/// Print the script with which a shell completes commands and flags.
+/// Generate a shell completion script.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -31,6 +31,7 @@ Examples:
   ottla completion zsh > \"${fpath[1]}/_ottla\"
   ottla completion fish > ~/.config/fish/completions/ottla.fish")]
 pub(super) struct CompletionArgs {
+    /// The shell to generate the script for.
     shell: Shell,
 }
 
@@ -60,7 +61,7 @@ pub(super) fn with_clients(broker: Command) -> Command {
         lines(listed(&clients).chain(other_clients)),
         heading("Commands for a broker and its data"),
         lines(own.into_iter()),
-        heading("Options of the broker"),
+        heading("Broker options"),
         "{options}{after-help}".to_owned(),
     ];
     broker.help_template(template.concat()).after_help(FOOTNOTE).subcommands(listed(&clients).cloned())

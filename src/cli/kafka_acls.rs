@@ -21,27 +21,27 @@ use ottla_security::acl::{
 };
 use ottla_tools::access::{ALL_ACLS, parse_operation, pattern_filter};
 
-/// What kafka-acls.sh does: add, remove and list the ACLs of any Kafka cluster.
+/// Add, remove and list ACLs on any Kafka cluster, like kafka-acls.sh.
 ///
 /// Example: kafka-acls --bootstrap-server localhost:9092 --add --allow-principal User:alice --producer --topic orders
 #[derive(Args)]
 #[command(infer_long_args = true, args_override_self = true)]
 #[command(group(ArgGroup::new("action").required(true).args(["add", "remove", "list"])))]
 pub(super) struct KafkaAclsArgs {
-    /// Brokers to begin with.
+    /// The bootstrap servers to connect to.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: String,
-    /// Client properties: security.protocol, sasl.*, ssl.*
+    /// A client properties file: security.protocol, sasl.*, ssl.*
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 
     /// Add ACLs.
     #[arg(long)]
     add: bool,
-    /// Remove ACLs; without a principal, all ACLs of the resources.
+    /// Remove ACLs. Without a principal, remove all ACLs of the resources.
     #[arg(long)]
     remove: bool,
-    /// List the ACLs of the resources, or all.
+    /// List the ACLs of the given resources, or all ACLs.
     #[arg(long, conflicts_with_all = [
         "producer", "consumer", "allow_principal", "allow_host", "deny_principal", "deny_host"
     ])]
@@ -53,52 +53,52 @@ pub(super) struct KafkaAclsArgs {
     /// A group, or * for all.
     #[arg(long)]
     group: Vec<String>,
-    /// A transactional id, or * for all.
+    /// A transactional ID, or * for all.
     #[arg(long)]
     transactional_id: Vec<String>,
     /// A delegation token, or * for all.
     #[arg(long)]
     delegation_token: Vec<String>,
-    /// A user as a resource: the owner of delegation tokens, or a member of a role.
+    /// A user resource: the owner of delegation tokens, or a member of a role.
     #[arg(long)]
     user_principal: Vec<String>,
-    /// The cluster. A name behind it is ignored.
+    /// The cluster resource. Any name after the flag is ignored.
     #[arg(long, value_name = "NAME", num_args = 0..=1, default_missing_value = "")]
     cluster: Option<String>,
-    /// How names are compared. `any` and `match` are for --list and --remove.
+    /// The resource pattern type. `any` and `match` are valid only with --list and --remove.
     #[arg(long, default_value = "literal", ignore_case = true, value_parser = ["literal", "prefixed", "any", "match"])]
     resource_pattern_type: String,
 
-    /// Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, … [default: All]
+    /// The operation: Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, … [default: All]
     #[arg(long, value_parser = parse_operation, conflicts_with_all = ["producer", "consumer"])]
     operation: Vec<Operation>,
-    /// Write, Describe and Create on the topics; Write and Describe on the transactional ids.
+    /// Producer permissions: Write, Describe and Create on the topics; Write and Describe on the transactional IDs.
     #[arg(long, requires = "topic")]
     producer: bool,
-    /// With --producer: IdempotentWrite on the cluster too.
+    /// With --producer: also include IdempotentWrite on the cluster.
     #[arg(long, requires = "producer")]
     idempotent: bool,
-    /// Read and Describe on the topics; Read on the groups.
+    /// Consumer permissions: Read and Describe on the topics; Read on the groups.
     #[arg(long, requires_all = ["topic", "group"])]
     consumer: bool,
 
-    /// The principal that is allowed: User:name, Role:name, Group:name or User:*.
+    /// The principal to allow: User:name, Role:name, Group:name or User:*.
     #[arg(long)]
     allow_principal: Vec<String>,
-    /// The address from which it is allowed [default: *]
+    /// The host to allow access from [default: *]
     #[arg(long)]
     allow_host: Vec<String>,
-    /// The principal that is denied.
+    /// The principal to deny.
     #[arg(long, conflicts_with_all = ["producer", "consumer"])]
     deny_principal: Vec<String>,
-    /// The address from which it is denied [default: *]
+    /// The host to deny access from [default: *]
     #[arg(long, conflicts_with_all = ["producer", "consumer"])]
     deny_host: Vec<String>,
     /// List only the ACLs of this principal.
     #[arg(long, conflicts_with_all = ["add", "remove"])]
     principal: Vec<String>,
 
-    /// Do not ask before removing.
+    /// Do not ask for confirmation before removing.
     #[arg(long)]
     force: bool,
 }
@@ -196,14 +196,14 @@ impl KafkaAclsArgs {
     fn targets(&self) -> Result<AclTargets, String> {
         let name_match = self.name_match(ResourceType::Topic);
         if self.add && !matches!(name_match, NameMatch::Exactly(_)) {
-            return Err("--add takes --resource-pattern-type literal or prefixed".into());
+            return Err("--add requires --resource-pattern-type literal or prefixed".into());
         }
         if self.consumer && !self.producer && (self.cluster.is_some() || !self.transactional_id.is_empty()) {
-            return Err("--consumer takes --topic and --group, and neither --cluster nor --transactional-id".into());
+            return Err("--consumer accepts --topic and --group, but not --cluster or --transactional-id".into());
         }
         let is_literal = name_match == NameMatch::Exactly(PatternType::Literal);
         if self.cluster.is_some() && !is_literal {
-            print_error("ottla: warning: as in Kafka, --cluster counts only with --resource-pattern-type literal");
+            print_error("ottla: warning: as in Kafka, --cluster applies only with --resource-pattern-type literal");
         }
         let lists = [
             (ResourceType::Topic, &self.topic),
@@ -224,10 +224,10 @@ impl KafkaAclsArgs {
             }
         }
         if targets.is_empty() && !self.list {
-            return Err("name a resource with --topic, --group, --transactional-id or --cluster".into());
+            return Err("specify a resource with --topic, --group, --transactional-id or --cluster".into());
         }
         match self.add && targets.values().any(BTreeSet::is_empty) {
-            true => Err("--add needs --allow-principal or --deny-principal".into()),
+            true => Err("--add requires --allow-principal or --deny-principal".into()),
             false => Ok(targets),
         }
     }
@@ -293,10 +293,10 @@ impl KafkaAclsArgs {
 fn agrees(question: &str) -> Result<bool, String> {
     print_line(format_args!("Are you sure you want to {question}? (y/n)"));
     if !std::io::stdin().is_terminal() {
-        return Err("there is no terminal to ask on; add --force".into());
+        return Err("cannot ask for confirmation without a terminal; add --force".into());
     }
     let mut answer = String::new();
-    std::io::stdin().read_line(&mut answer).map_err(|failure| format!("cannot read the answer: {failure}"))?;
+    std::io::stdin().read_line(&mut answer).map_err(|failure| format!("cannot read the confirmation: {failure}"))?;
     Ok(answer.trim().eq_ignore_ascii_case("y"))
 }
 

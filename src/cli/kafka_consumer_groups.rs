@@ -30,104 +30,104 @@ const STATES: [&str; 7] =
 const TYPES: [&str; 2] = ["Classic", "Consumer"];
 const FAILED: &str = "Executing consumer group command failed due to";
 
-/// What kafka-consumer-groups.sh does: list, describe and delete consumer groups, and reset their offsets.
+/// List, describe and delete consumer groups, and reset their offsets, like kafka-consumer-groups.sh.
 ///
 /// Example: kafka-consumer-groups.sh --bootstrap-server localhost:9092 --describe --group billing
 ///
-/// `ottla groups` also knows share and streams groups, lag in seconds, and why a group rebalanced.
+/// `ottla groups` also shows share and streams groups, time lag, and why a group rebalanced.
 #[derive(Args)]
 #[command(infer_long_args = true, allow_negative_numbers = true)]
 #[command(group = ArgGroup::new("action").required(true), group = ArgGroup::new("scenario").requires("reset_offsets"))]
 #[command(group = ArgGroup::new("groups"), group = ArgGroup::new("view"))]
 #[command(group = ArgGroup::new("scope").args(["topic", "all_topics", "from_file"]).multiple(true))]
 pub(super) struct KafkaConsumerGroupsArgs {
-    /// Brokers to begin with.
+    /// The bootstrap servers to connect to.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: String,
-    /// Client properties: security.protocol, sasl.*, ssl.*
+    /// A client properties file: security.protocol, sasl.*, ssl.*
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
-    /// How long each request may take, with its retries.
+    /// The timeout for each request, including retries.
     #[arg(long, value_name = "MS", default_value_t = 30_000)]
     timeout: u32,
 
     /// List the consumer groups.
     #[arg(long, group = "action", conflicts_with_all = ["group", "topic", "members", "offsets", "verbose"])]
     list: bool,
-    /// Show offsets and lag, or --members, or --state.
+    /// Describe groups: offsets and lag by default, or --members or --state.
     #[arg(long, group = "action", requires = "groups", conflicts_with = "topic")]
     describe: bool,
-    /// Delete groups that have no members.
+    /// Delete groups that have no active members.
     #[arg(long, group = "action", requires = "groups", conflicts_with = "topic")]
     delete: bool,
-    /// Move the offsets of groups that have no members; only with --execute is anything changed.
+    /// Reset the offsets of groups that have no active members. Nothing is changed without --execute.
     #[arg(long, group = "action", requires_all = ["groups", "scenario", "scope"])]
     reset_offsets: bool,
-    /// Delete the offsets of one group in some topics.
+    /// Delete one group's offsets for the given topics.
     #[arg(long, group = "action", requires_all = ["group", "topic"])]
     delete_offsets: bool,
 
-    /// A group; may be given often.
+    /// A consumer group; can be repeated.
     #[arg(long, group = "groups")]
     group: Vec<String>,
-    /// Every consumer group.
+    /// Apply to all consumer groups.
     #[arg(long, group = "groups")]
     all_groups: bool,
-    /// A topic, or some of its partitions; may be given often.
+    /// A topic, optionally with partitions; can be repeated.
     #[arg(long, value_name = "TOPIC[:0,1]")]
     topic: Vec<TopicChoice>,
-    /// Reset: every partition in which the group has an offset.
+    /// With --reset-offsets: reset all partitions for which the group has committed offsets.
     #[arg(long)]
     all_topics: bool,
 
-    /// Describe: the offsets (the default).
+    /// With --describe: show offsets (the default).
     #[arg(long, group = "view")]
     offsets: bool,
-    /// Describe: the members.
+    /// With --describe: show members.
     #[arg(long, group = "view")]
     members: bool,
-    /// Describe: the state. List: show states, and only groups in these.
+    /// With --describe: show the group state. With --list: show states, optionally filtered by these values.
     #[arg(long, group = "view", value_name = "STATE,...", num_args = 0..=1, default_missing_value = "")]
     state: Option<String>,
-    /// List: show types, and only groups of these: classic, consumer.
+    /// With --list: show group types, optionally filtered by these values: classic, consumer.
     #[arg(long = "type", value_name = "TYPE,...", num_args = 0..=1, default_missing_value = "")]
     types: Option<String>,
-    /// Describe: also epochs and assignments.
+    /// With --describe: also show epochs and assignments.
     #[arg(long)]
     verbose: bool,
 
-    /// Reset to the first record.
+    /// Reset to the earliest offset.
     #[arg(long, group = "scenario")]
     to_earliest: bool,
-    /// Reset to the end.
+    /// Reset to the latest offset.
     #[arg(long, group = "scenario")]
     to_latest: bool,
-    /// Reset to where the group is: with --export, this saves its offsets.
+    /// Reset to the current offset. Use with --export to save the group's offsets.
     #[arg(long, group = "scenario")]
     to_current: bool,
-    /// Reset to this offset, or to the nearest that a partition has.
+    /// Reset to this offset, clamped to each partition's range.
     #[arg(long, group = "scenario", value_name = "OFFSET")]
     to_offset: Option<i64>,
-    /// Reset to a time such as 2026-02-05T19:14:00.000, in UTC unless it names a zone.
+    /// Reset to a timestamp such as 2026-02-05T19:14:00.000, in UTC unless it includes a time zone.
     #[arg(long, group = "scenario", value_name = "TIME", value_parser = datetime)]
     to_datetime: Option<WallMillis>,
-    /// Reset to so long ago, such as PT2H or P1DT30M.
+    /// Reset to this long before now, such as PT2H or P1DT30M.
     #[arg(long, group = "scenario", value_name = "DURATION", value_parser = duration_ms)]
     by_duration: Option<i64>,
-    /// Reset so many offsets ahead, or back if negative.
+    /// Shift the offsets forward by N, or backward if N is negative.
     #[arg(long, group = "scenario", value_name = "N")]
     shift_by: Option<i64>,
-    /// Reset to the offsets in a file that --export wrote.
+    /// Reset to the offsets in a CSV file written by --export.
     #[arg(long, group = "scenario", value_name = "FILE")]
     from_file: Option<PathBuf>,
 
-    /// Reset: only show the new offsets (the default).
+    /// With --reset-offsets: show the new offsets without committing them (the default).
     #[arg(long, conflicts_with = "execute")]
     dry_run: bool,
-    /// Reset: commit the new offsets.
+    /// With --reset-offsets: commit the new offsets.
     #[arg(long)]
     execute: bool,
-    /// Reset: print the new offsets as CSV.
+    /// With --reset-offsets: print the new offsets as CSV.
     #[arg(long)]
     export: bool,
 }
@@ -155,13 +155,13 @@ impl KafkaConsumerGroupsArgs {
     fn check(&self) -> Result<(), String> {
         let has_states = self.state.as_ref().is_some_and(|states| !states.is_empty());
         let rules = [
-            (self.types.is_some() && !self.list, "--type goes with --list"),
-            (has_states && !self.list, "--state takes a value only with --list"),
-            (self.state.is_some() && !self.list && !self.describe, "--state goes with --list or --describe"),
-            ((self.members || self.offsets) && !self.describe, "--members and --offsets go with --describe"),
-            (self.verbose && !self.describe, "--verbose goes with --describe"),
-            (self.dry_run && (self.delete || self.delete_offsets), "--dry-run goes with --reset-offsets"),
-            (self.delete_offsets && self.group.len() != 1, "--delete-offsets takes one --group"),
+            (self.types.is_some() && !self.list, "--type requires --list"),
+            (has_states && !self.list, "--state accepts a value only with --list"),
+            (self.state.is_some() && !self.list && !self.describe, "--state requires --list or --describe"),
+            ((self.members || self.offsets) && !self.describe, "--members and --offsets require --describe"),
+            (self.verbose && !self.describe, "--verbose requires --describe"),
+            (self.dry_run && (self.delete || self.delete_offsets), "--dry-run requires --reset-offsets"),
+            (self.delete_offsets && self.group.len() != 1, "--delete-offsets requires exactly one --group"),
         ];
         rules.iter().find(|(is_broken, _)| *is_broken).map_or(Ok(()), |(_, rule)| Err(rule.to_string()))
     }

@@ -15,41 +15,44 @@ use ottla_base::env::Env;
 use ottla_config::Config;
 use ottla_offline::{Transfer, TransferProgress, TransferReport};
 
-/// Copy the data directories of a stopped Apache Kafka into those of one node.
+/// Import the data directories of a stopped Apache Kafka cluster into one node.
 ///
-/// Topics, records, groups, transactions, settings, quotas, ACLs and SCRAM users stay as they are, with their ids and
-/// offsets, so running clients go on when the node starts on Kafka's address. Kafka's directories are only read. Give
-/// the settings that the node will start with (--config), and an empty directory (--data-dir). If the command is
-/// interrupted, no broker starts on that directory: run it again.
+/// Topics, records, groups, transactions, settings, quotas, ACLs and SCRAM users are preserved, including IDs and
+/// offsets, so running clients resume when the node starts on Kafka's address. Kafka's directories are not modified.
 ///
-/// Exit code: 0 done, 1 refused or failed, 2 a flag or a setting is wrong.
+/// Specify the configuration that the node will start with (--config) and an empty directory (--data-dir). If the
+/// import is interrupted, run it again: a broker does not start on an incomplete import.
+///
+/// Exit codes: 0 success, 1 failure, 2 invalid command line or configuration.
 #[derive(Args)]
 #[command(after_help = "\
 Example:
   ottla import /var/lib/kafka --config server.properties --data-dir /var/lib/ottla
   ottla --config server.properties --data-dir /var/lib/ottla")]
 pub(super) struct ImportArgs {
-    /// All log.dirs and each metadata.log.dir of all nodes, controllers included. For a cluster with ZooKeeper, also
-    /// the dataDir and the dataLogDir of one ZooKeeper server.
+    /// The log.dirs and metadata.log.dir of every node, including controllers. For a ZooKeeper-based cluster, also the
+    /// dataDir and dataLogDir of one ZooKeeper server.
     #[arg(required = true, value_name = "KAFKA_DIR")]
     sources: Vec<PathBuf>,
 }
 
-/// Copy the data directories of a stopped cluster into one that Apache Kafka starts from.
+/// Export the data directories of a stopped cluster to Apache Kafka's format.
 ///
-/// Topics, records, groups, transactions, settings, quotas, ACLs and SCRAM users stay as they are, with their ids and
-/// offsets. The result is a Kafka cluster of one node, and needs no formatting. Ottla's directories are only read. Give
-/// the settings that Kafka will start with (--config); --data-dir, or else their log.dirs, names the empty directory
-/// that is written. If the command is interrupted, Kafka does not start on that directory: run it again.
+/// Topics, records, groups, transactions, settings, quotas, ACLs and SCRAM users are preserved, including IDs and
+/// offsets. The result is a single-node Kafka cluster that needs no formatting. Ottla's directories are not modified.
 ///
-/// Exit code: 0 done, 1 refused or failed, 2 a flag or a setting is wrong.
+/// Specify the configuration that Kafka will start with (--config). The output is written to --data-dir, or else to
+/// log.dirs, which must be empty. If the export is interrupted, run it again: Kafka does not start on an incomplete
+/// export.
+///
+/// Exit codes: 0 success, 1 failure, 2 invalid command line or configuration.
 #[derive(Args)]
 #[command(after_help = "\
 Example:
   ottla export /var/lib/ottla --config server.properties --data-dir /var/lib/kafka-again
   kafka-server-start.sh server.properties --override log.dirs=/var/lib/kafka-again")]
 pub(super) struct ExportArgs {
-    /// All data directories of all nodes, controllers included.
+    /// The data directories of every node, including controllers.
     #[arg(required = true, value_name = "OTTLA_DIR")]
     sources: Vec<PathBuf>,
 
@@ -65,7 +68,7 @@ impl ImportArgs {
             print_line(format!("Start node {} with the same settings and --data-dir.", config.broker().node_id));
             if let factor @ 2.. = report.replication_factor {
                 print_line(format!(
-                    "Every partition has one replica now. Format empty directories for the other nodes with `ottla \
+                    "Every partition now has one replica. Format empty directories for the other nodes with `ottla \
                      storage format --cluster-id {}`, start them, and run `ottla balance --replication-factor \
                      {factor}`.",
                     report.image.cluster_id
@@ -84,7 +87,7 @@ impl ExportArgs {
             let (node, path) = (config.broker().node_id, config.broker().log_dirs.join(","));
             print_line(format!("Start Kafka as node {node} with log.dirs={path}, and without metadata.log.dir."));
             if report.replication_factor > 1 {
-                print_line("Every partition has one replica now. Add brokers, then run kafka-reassign-partitions.");
+                print_line("Every partition now has one replica. Add brokers, then run kafka-reassign-partitions.");
             }
         })
     }

@@ -13,20 +13,20 @@ use ottla_client::facts::{FrequentKey, HotKeys, percent};
 /// Of a key's partitions.
 const NAMED_MAX: usize = 8;
 
-/// Find hot keys and skewed partitions, from a sample of a topic's recent records.
+/// Find hot keys and skewed partitions by sampling a topic's recent records.
 ///
-/// The sample has up to 64,000 records of the last 5 minutes; if those are too few, of the last hour or of all time.
-/// It needs Read on the topic, joins no group, and works with Apache Kafka too.
+/// Samples up to 64,000 records from the last 5 minutes. If there are too few, it samples the last hour, and then the
+/// whole topic. Requires Read on the topic, joins no consumer group, and also works with Apache Kafka.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   ottla keys orders
   ottla keys orders --json | jq '.keys[] | select(.is_hot)'")]
 pub(super) struct KeysArgs {
-    /// The topic
+    /// The topic to sample
     topic: String,
 
-    /// Print one line of JSON
+    /// Print the output as one line of JSON
     #[arg(long)]
     json: bool,
 

@@ -25,11 +25,11 @@ use ottla_tools::balancing::parse_rate;
 use ottla_tools::migrate::compare::{self, ComparisonPlan, ComparisonProgress, MoveMoment};
 use ottla_tools::migrate::{MovedTopics, WholeNamePattern, check};
 
-/// Check what will move from another Kafka cluster; prove that two clusters hold the same.
+/// Check a Kafka cluster before a migration, and compare two clusters afterwards.
 ///
-/// Both commands only read, and work with Kafka from 2.8 on and with Ottla. A cluster is HOST:PORT,..., the name of a
-/// profile, or the path of a file of client properties with bootstrap.servers. If the source's file has a mirror's
-/// topics.*, groups.* or acls.* keys, they apply here too.
+/// Both subcommands are read-only, and work with Ottla and with Kafka 2.8 or later. Specify a cluster as HOST:PORT,...,
+/// a profile name, or the path of a client properties file that sets bootstrap.servers. Any topics.*, groups.* or
+/// acls.* mirror settings in the source's file also apply here.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -41,72 +41,73 @@ pub(super) struct MigrateArgs {
     #[command(subcommand)]
     action: MigrateAction,
 
-    /// Only topics whose whole name matches one of these [default: all]
+    /// Include only topics whose whole name matches one of these patterns [default: all]
     #[arg(long, global = true, value_name = "REGEX,...", value_delimiter = ',')]
     topics: Vec<WholeNamePattern>,
 
-    /// Leave out topics whose whole name matches one of these
+    /// Exclude topics whose whole name matches one of these patterns
     #[arg(long, global = true, value_name = "REGEX,...", value_delimiter = ',', default_value = "__.*")]
     exclude: Vec<WholeNamePattern>,
 
-    /// Client properties for a source that is given as HOST:PORT: security.protocol, sasl.*, ssl.*
+    /// A client properties file for a source specified as HOST:PORT: security.protocol, sasl.*, ssl.*
     #[arg(long, global = true, value_name = "FILE")]
     source_config: Option<PathBuf>,
 
-    /// The same for the target
+    /// A client properties file for a target specified as HOST:PORT
     #[arg(long, global = true, value_name = "FILE", visible_alias = "command-config")]
     target_config: Option<PathBuf>,
 
-    /// Print one line of JSON, with all that the text shortens
+    /// Print the full report as one line of JSON
     #[arg(long, global = true)]
     json: bool,
 }
 
 #[derive(Subcommand)]
 enum MigrateAction {
-    /// Say what will move from a cluster and what will not, each with its cure, and how long the copy takes.
+    /// Report what can and cannot be migrated, how to fix each problem, and the estimated copy time.
     ///
-    /// It looks at the settings of topics and brokers, users, tokens, plugins, old message formats, hanging
-    /// transactions, share groups, and the rights of the login, which should be the mirror's. It reads the first batch
-    /// of every partition, and up to 256 MiB for 3 seconds to measure the rate.
+    /// Checks topic and broker settings, users, tokens, plugins, old message formats, hanging transactions, share
+    /// groups, and the principal's permissions, so use the same credentials as the mirror. Reads the first batch of
+    /// every partition, and up to 256 MiB for 3 seconds to measure throughput.
     ///
-    /// Exit code: 0 nothing blocks the move, 1 something does, 2 a cluster cannot be asked.
+    /// Exit codes: 0 nothing blocks the migration, 1 something blocks it, 2 a cluster could not be queried.
     Check {
-        /// The cluster to move from
+        /// The source cluster
         source: String,
 
-        /// The cluster to move to: also say which users it lacks, and which topics clash
+        /// The target cluster, which is checked for missing users and conflicting topics
         #[arg(long, value_name = "CLUSTER", visible_alias = "bootstrap-server")]
         target: Option<String>,
 
-        /// Compute the time from this rate, such as 100MB, instead of measuring it
+        /// Estimate the copy time from this rate per second, such as 100MB, instead of measuring throughput
         #[arg(long, value_parser = parse_rate)]
         rate: Option<u64>,
     },
-    /// Prove that two clusters hold the same records at the same offsets, and the same offsets of groups.
+    /// Verify that two clusters have the same records at the same offsets, and the same consumer group offsets.
     ///
-    /// It reads both up to their high watermarks, and compares keys, values, headers, timestamps and transaction
-    /// markers. It names the first differences, and says what it did not compare: records that the source has deleted,
-    /// and those that compaction has removed on one side.
+    /// Reads both clusters up to their high watermarks, and compares keys, values, headers, timestamps and transaction
+    /// markers. Reports the first differences and what was not compared: records that the source has deleted, and
+    /// records that compaction has removed on one side.
     ///
-    /// Exit code: 0 both hold the same, 1 they differ or a part could not be read, 2 a cluster cannot be asked.
+    /// Exit codes: 0 the clusters match, 1 they differ or some data could not be read, 2 a cluster could not be
+    /// queried.
     Compare(CompareArgs),
 }
 
 #[derive(Args)]
 struct CompareArgs {
-    /// The cluster that was moved from
+    /// The source cluster
     source: String,
 
-    /// The cluster that was moved to
+    /// The target cluster
     #[arg(required_unless_present = "bootstrap_server")]
     target: Option<String>,
 
-    /// The target, as other commands name their cluster
+    /// The target cluster, as an alternative to the TARGET argument
     #[arg(long, value_name = "CLUSTER", conflicts_with = "target")]
     bootstrap_server: Option<String>,
 
-    /// Only groups whose whole name matches one of these [default: all]
+    /// Compare only groups whose whole name matches one of these patterns [default: all]
     #[arg(long, value_name = "REGEX,...", value_delimiter = ',')]
     groups: Vec<WholeNamePattern>,
 
@@ -114,19 +115,20 @@ struct CompareArgs {
     #[arg(long, conflicts_with = "groups")]
     no_groups: bool,
 
-    /// Do not compare ACLs. Nor are they with --topics, --groups, --no-groups or --after-stop
+    /// Do not compare ACLs. Implied by --topics, --groups, --no-groups and --after-stop
     #[arg(long)]
     no_acls: bool,
 
-    /// The source is in use: the target may lack its newest records and commits
+    /// Compare while the source is in use: allow the target to lack the newest records and offset commits
     #[arg(long, conflicts_with = "after_stop")]
     while_mirroring: bool,
 
-    /// The target is in use: it may have newer records and commits, and may have deleted old records
+    /// Compare after the cutover: allow the target to have newer records and offset commits, and to have deleted old
+    /// records
     #[arg(long)]
     after_stop: bool,
 
-    /// Name so many differences of each partition and each group; all are counted
+    /// The maximum number of differences to list per partition and group. All differences are counted
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     max_differences: u16,
 }
@@ -161,7 +163,7 @@ impl MigrateArgs {
             async |cluster: &str| connect(env, "target", cluster, self.target_config.as_deref()).await.map(|it| it.0);
         match &self.action {
             MigrateAction::Check { target: None, .. } if self.target_config.is_some() => {
-                Err("--target-config: name the cluster with --target".into())
+                Err("--target-config requires --target".into())
             }
             MigrateAction::Check { source: from, target: to, rate } => {
                 let (source, scope, uses_iam) = source(from).await?;
@@ -218,10 +220,10 @@ async fn connect(
     let is_address = cluster.contains("://") || (cluster.contains(':') && !cluster.contains('/'));
     let connected = match config {
         _ if is_address => connect_with(env, Some(cluster), config, &[]).await,
-        Some(_) => Err(format!("{cluster} names client properties, and so does --{side}-config: give HOST:PORT")),
+        Some(_) => Err(format!("--{side}-config requires HOST:PORT, but {cluster} is a profile or file")),
         None => async { connect_with(env, None, None, &properties_of(cluster)?).await }.await,
     };
-    connected.map_err(|why| format!("the {side}: {why}"))
+    connected.map_err(|why| format!("{side} cluster: {why}"))
 }
 
 /// The properties of a profile or a file, which must say where the cluster is.
@@ -232,7 +234,7 @@ fn properties_of(profile: &str) -> Result<Vec<(String, String)>, String> {
     let properties: Vec<_> = entries.into_iter().map(|(key, entry)| (key, entry.value)).collect();
     match properties.iter().any(|(key, _)| key == "bootstrap.servers") {
         true => Ok(properties),
-        false => Err(format!("{} has no bootstrap.servers", file.display())),
+        false => Err(format!("{} does not set bootstrap.servers", file.display())),
     }
 }
 

@@ -15,14 +15,18 @@ use ottla_admin::mirrors::MirrorAction;
 use ottla_base::phrases::{counted, time_span};
 use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged, words};
 
-const GOES_ON: &str = "The topics stay closed until --failback is run again. --stop --force opens them as they are";
+const GOES_ON: &str =
+    "The topics stay closed until you rerun --failback. To reopen them as they are, use --stop --force";
 
 impl MirrorCommand<'_> {
     pub(super) async fn fail_back(&self, file: Option<&Path>, timeout: Duration) -> Result<(), String> {
         let topics = BTreeSet::from_iter(self.give(MirrorAction::FailBack(self.choice.patterns.clone())).await?);
         let (env, chosen, mut reason) = (self.client.env(), (self.name, &topics), String::new());
         let late = |reason: &str| {
-            format!("The failback has not ended after {}: {reason}.\n{GOES_ON}.", time_span(timeout.as_millis() as i64))
+            format!(
+                "The failback did not complete within {}: {reason}.\n{GOES_ON}.",
+                time_span(timeout.as_millis() as i64)
+            )
         };
         let diverged = env.timeout(timeout, Box::pin(await_diverged(self.client, chosen, &mut reason))).await;
         let diverged = diverged.ok_or_else(|| late(&reason))??;
@@ -49,14 +53,14 @@ impl MirrorCommand<'_> {
         }
         let lacks = || {
             format!(
-                "This cluster has {} that the source never got: name a file for them with --save",
+                "This cluster has {} that never reached the source: specify a file for these records with --save",
                 counted(offsets, "offset")
             )
         };
         let path = file.ok_or_else(lacks)?;
         let failed = |why: io::Error| format!("--save {}: {why}", path.display());
         if path.symlink_metadata().is_ok() {
-            return Err(format!("--save {}: the file exists; name another", path.display()));
+            return Err(format!("--save {}: the file already exists; choose another path", path.display()));
         }
         // An earlier attempt may have left it.
         let partial = path.with_added_extension("partial");
@@ -74,7 +78,7 @@ impl MirrorCommand<'_> {
             File::open(folder).and_then(|folder| folder.sync_all()).map(|()| count).map_err(failed)
         };
         let count = written.await.inspect_err(|_: &String| drop(std::fs::remove_file(&partial)))?;
-        self.say(format!("Saved {} that the source never got to {}", counted(count, "record"), path.display()));
+        self.say(format!("Saved {} missing from the source to {}", counted(count, "record"), path.display()));
         Ok(())
     }
 }

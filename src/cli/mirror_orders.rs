@@ -21,9 +21,11 @@ use ottla_base::phrases::{counted, printable, time_span};
 use ottla_client::KafkaClient;
 use ottla_tools::mirrors::{self, MirrorStop, MirrorTopicChoice, words};
 
-const GOES_ON: &str = "The stop goes on. The same command waits again, and --resume in place of --stop ends the stop.";
+const GOES_ON: &str =
+    "The cutover continues. Rerun this command to keep waiting, or replace --stop with --resume to cancel it.";
 const NO_TOPICS: &str = "The mirror has no topics, so nothing was copied. Run --start or --failback first";
-const IS_FINAL: &str = "The topics are STOPPED, and a stop cannot be undone. To copy one again, delete it here first";
+const IS_FINAL: &str =
+    "The topics are STOPPED, which cannot be undone. To mirror one again, first delete it from this cluster";
 
 /// One order to one mirror.
 pub(super) struct MirrorCommand<'a> {
@@ -37,12 +39,12 @@ pub(super) struct MirrorCommand<'a> {
 impl MirrorCommand<'_> {
     pub(super) async fn create(&self, source: MirrorSource) -> Result<(), String> {
         self.give(MirrorAction::Create(source)).await?;
-        self.done(format!("The mirror {} exists, and its source answers. --start begins to copy", self.name), &[])
+        self.done(format!("Created mirror {}; its source is reachable. Use --start to begin mirroring", self.name), &[])
     }
 
     pub(super) async fn alter(&self, source: MirrorSource) -> Result<(), String> {
         self.give(MirrorAction::Alter(source)).await?;
-        self.done(format!("The mirror {} has the new settings, and its source answers", self.name), &[])
+        self.done(format!("Updated mirror {}; its source is reachable", self.name), &[])
     }
 
     pub(super) async fn start(&self, timeout: Duration) -> Result<(), String> {
@@ -55,14 +57,13 @@ impl MirrorCommand<'_> {
         let (mirror, missing) = mirrors::await_start(self.client, self.name, topics, (self.began, timeout)).await?;
         if !missing.is_empty() {
             let (count, of, lines) = (missing.len(), counted(topics.len(), "topic"), missing.join(".\n  "));
-            return Err(format!(
-                "{count} of {of} did not appear.\n  {lines}.\nThe order stays in force, and the mirror tries again."
-            ));
+            return Err(format!("{count} of {of} did not appear.\n  {lines}.\nThe mirror keeps retrying."));
         }
         self.choice.check(topics.iter().map(String::as_str), "the source").map_err(|why| {
             format!(
-                "{why}. A topic also has to pass topics.include and topics.exclude, and the mirror's login must be \
-                 allowed to describe it.\nThe order stays in force, also for topics that the source gets later: {}.",
+                "{why}. A topic must also pass topics.include and topics.exclude, and the mirror's principal must be \
+                 authorized to describe it.\nThe patterns stay active and also apply to topics created on the source \
+                 later. Current state: {}.",
                 words::states(&mirror)
             )
         })?;
@@ -70,7 +71,7 @@ impl MirrorCommand<'_> {
         if running.is_empty() && !topics.is_empty() {
             return Err(IS_FINAL.into());
         }
-        self.done(format!("{}. --describe shows the lag", words::states(&mirror)), &running)
+        self.done(format!("{}. Use --describe to see the lag", words::states(&mirror)), &running)
     }
 
     pub(super) async fn pause(&self) -> Result<(), String> {
@@ -88,7 +89,10 @@ impl MirrorCommand<'_> {
             [] => self.done("No partition has failed, so nothing was changed", &[]),
             topics => {
                 let count = counted(topics.len(), "topic");
-                self.done(format!("That is accepted for {count}. --describe shows whether the copy goes on"), topics)
+                self.done(
+                    format!("Accepted the loss for {count}. Use --describe to check that mirroring resumes"),
+                    topics,
+                )
             }
         }
     }
@@ -96,12 +100,15 @@ impl MirrorCommand<'_> {
     pub(super) async fn delete(&self) -> Result<(), String> {
         let all = mirrors::look(self.client).await?.mirrors;
         let Some(mirror) = all.iter().find(|mirror| mirror.name == self.name) else {
-            return self.done(format!("There is no mirror {:?}, so nothing was changed", self.name), &[]);
+            return self.done(format!("Mirror {:?} does not exist, so nothing was changed", self.name), &[]);
         };
         mirrors::delete(self.client, self.name).await?;
         // Nothing else remembers them from now on.
         self.tell_of(mirror, MirrorTrouble::Late);
-        self.done(format!("The mirror {} is deleted. Its topics stay, and its source is not watched", self.name), &[])
+        self.done(
+            format!("Deleted mirror {}. Its topics are kept, and its source is no longer monitored", self.name),
+            &[],
+        )
     }
 
     pub(super) async fn stop(&self, force: bool, timeout: Duration, signals: &Signals) -> Result<ExitCode, String> {
@@ -113,7 +120,7 @@ impl MirrorCommand<'_> {
             }
             self.tell_of(&before, MirrorTrouble::LeftBehind);
             if self.tell_of(&before, MirrorTrouble::Late) > 0 {
-                return Err("The topics were stopped before, and records have reached the source since".into());
+                return Err("The topics were already stopped, and the source has received records since".into());
             }
             let sentence = format!("Nothing is left to stop: {}", words::states(&before));
             return self.done(sentence, &[]).map(|()| ExitCode::SUCCESS);
@@ -144,9 +151,9 @@ impl MirrorCommand<'_> {
         let ended = env.timeout(timeout, Box::pin(following)).await;
         drop(line);
         let Some(mut mirror) = ended.transpose()? else {
-            let reason = reason.map(|reason| format!(" It waits for this: {reason}.")).unwrap_or_default();
+            let reason = reason.map(|reason| format!(" Still waiting: {reason}.")).unwrap_or_default();
             let waited = time_span(timeout.as_millis() as i64);
-            return Err(format!("The topics are not stopped after {waited}.{reason}\n{GOES_ON}"));
+            return Err(format!("The cutover did not complete within {waited}.{reason}\n{GOES_ON}"));
         };
         let notices = mirror
             .sync
@@ -156,17 +163,20 @@ impl MirrorCommand<'_> {
         notices.for_each(|notice| self.say(words::notice(notice)));
         let stopped = BTreeSet::from_iter(mirror.topics.iter().map(|topic| topic.name.clone()));
         if let Some(gone) = stop.topics.difference(&stopped).next() {
-            return Err(format!("The topic {gone} was deleted during the stop: {}", words::states(&mirror)));
+            return Err(format!("Topic {gone} was deleted during the cutover: {}", words::states(&mirror)));
         }
         if stopped.is_empty() {
             return Err(NO_TOPICS.into());
         }
         mirror.topics.retain(|topic| stop.topics.contains(&topic.name) && topic.is_forced && !force);
         if let Some(topic) = mirror.topics.first() {
-            return Err(format!("Another order has forced the stop of {}, so records may be left behind", topic.name));
+            return Err(format!("Another command forced the cutover of {}, so records may be missing", topic.name));
         }
         let (count, how) = (counted(stopped.len(), "topic"), if force { "by force" } else { "with all records" });
-        let sentence = format!("{count} STOPPED {how}, after {}. Clients can write here", time_span(self.took_ms()));
+        let sentence = format!(
+            "{count} STOPPED {how}, after {}. Clients can now produce to this cluster",
+            time_span(self.took_ms())
+        );
         self.done(sentence, &Vec::from_iter(stopped))
     }
 
@@ -177,7 +187,7 @@ impl MirrorCommand<'_> {
         match before.topics.len().saturating_sub(topics.len()) {
             0 => {}
             _ if topics.is_empty() => return Err(IS_FINAL.into()),
-            stopped => self.say(format!("{} STOPPED before, which no order undoes", counted(stopped, "topic"))),
+            stopped => self.say(format!("{} already STOPPED, which cannot be undone", counted(stopped, "topic"))),
         }
         self.tell_of(&before, MirrorTrouble::Failed);
         self.done(format!("{} {}", counted(topics.len(), "topic"), state.word()), &topics)

@@ -9,7 +9,7 @@ use ottla_client::KafkaClient;
 use ottla_client::facts::{ClusterMirrors, MirrorFigures};
 use ottla_tools::mirrors::{self, MirrorTopicChoice, words};
 
-const NO_MIRROR: &str = "There is no mirror. `ottla cluster-mirrors --help` says how to create one.";
+const NO_MIRROR: &str = "No mirrors found. To create one, see `ottla cluster-mirrors --help`.";
 
 /// One mirror or all, and their topics.
 type MirrorSelection<'a> = (Option<&'a str>, &'a MirrorTopicChoice);
@@ -61,12 +61,12 @@ pub(super) async fn describe(
     }
     let troubles = Vec::from_iter(all.mirrors.iter().flat_map(MirrorFacts::findings).map(|finding| finding.trouble));
     let alarms = [
-        (MirrorTrouble::Late, "Records have reached the source after the stop", "Stop what still writes there"),
-        (MirrorTrouble::Failed, "Mirroring has failed", "Each failure says what helps"),
+        (MirrorTrouble::Late, "The source received records after the cutover", "Stop the remaining producers"),
+        (MirrorTrouble::Failed, "Mirroring has failed", "See each failure for its remedy"),
     ];
     let alarms = alarms.into_iter().filter_map(|(trouble, what, cure)| {
         let count = troubles.iter().filter(|found| **found == trouble).count();
-        (count > 0).then(|| format!("{what}, in {}. {cure}.", counted(count, "partition")))
+        (count > 0).then(|| format!("{what} in {}. {cure}.", counted(count, "partition")))
     });
     let alarms = Vec::from_iter(alarms);
     if alarms.is_empty() { Ok(()) } else { Err(alarms.join("\n")) }
@@ -90,15 +90,15 @@ fn print_mirror(mirror: &MirrorFacts, detail: MirrorDetail) {
     say("", &format!("Mirror {name} of cluster {source_cluster_id} at {bootstrap_servers}: {states}"));
     say("", &format!("{}. {}", words::syncing(mirror), words::started(mirror)));
     if let Some(notice) = mirror.sync.as_ref().and_then(|sync| sync.stop_waits_for.as_ref()) {
-        say("", &format!("The stop waits for this: {}", words::notice(notice)));
+        say("", &format!("The cutover is waiting: {}", words::notice(notice)));
     }
     if !mirror.topics.is_empty() {
         print_line("");
         let headings = ["TOPIC", "PARTITION", "STATE", "SOURCE-END", "END", "LAG", "BEHIND"];
         print_table(&headings, mirror.topics.iter().flat_map(|topic| rows(topic, detail)));
     }
-    print_list("Partitions with a problem", mirror.findings().iter().map(ToString::to_string).collect());
-    for (heading, is_error) in [("Not copied, because of an error", true), ("Left out, or waiting", false)] {
+    print_list("Partitions with problems", mirror.findings().iter().map(ToString::to_string).collect());
+    for (heading, is_error) in [("Not copied because of an error", true), ("Skipped or pending", false)] {
         let notices = mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|it| it.is_error == is_error);
         print_list(heading, notices.filter(|_| detail != MirrorDetail::Failed).map(words::notice).collect());
     }

@@ -94,22 +94,24 @@ const MACHINE: Machine =
 
 /// A durable, drop-in Apache Kafka broker.
 ///
-/// Without arguments it serves on port 9092, keeps its data in ./ottla-data and its metrics on 127.0.0.1:9404.
-/// Settings come, the later winning, from: defaults, --config, KAFKA_* variables (as in Kafka's image), --override.
-/// KAFKA_CFG_* variables mean the same as KAFKA_*, which win if both set a key. CLUSTER_ID, or else
-/// KAFKA_KRAFT_CLUSTER_ID, is the id of a new cluster.
+/// Without arguments, Ottla starts a broker on port 9092, stores its data in ./ottla-data, and serves metrics on
+/// 127.0.0.1:9404.
+///
+/// Settings are read in this order, and later sources override earlier ones: defaults, --config, KAFKA_* environment
+/// variables (as in Kafka's Docker image), --override. KAFKA_CFG_* variables are also accepted, but KAFKA_* takes
+/// precedence. CLUSTER_ID, or else KAFKA_KRAFT_CLUSTER_ID, sets the ID of a new cluster.
 #[derive(Parser)]
 #[command(name = "ottla", version = VERSION, max_term_width = 100)]
 struct Cli {
-    /// Kafka's own server.properties, in UTF-8, Latin-1 or UTF-16.
+    /// A Kafka server.properties file, in UTF-8, Latin-1 or UTF-16.
     #[arg(long, short = 'c', value_name = "FILE", global = true)]
     config: Option<PathBuf>,
 
-    /// One setting, as in server.properties; may be given often. Example: --override num.partitions=3
+    /// Override a setting, such as num.partitions=3; can be repeated.
     #[arg(long = "override", short = 'o', value_name = "KEY=VALUE", global = true)]
     overrides: Vec<String>,
 
-    /// Where the data is kept: short for --override log.dirs=DIR.
+    /// The data directory; short for --override log.dirs=DIR.
     #[arg(long, value_name = "DIR", global = true)]
     data_dir: Option<PathBuf>,
 
@@ -122,16 +124,18 @@ enum Command {
     /// Run the broker (the default).
     Start,
     Dev(dev::DevArgs),
-    /// Print every setting with its value in force and where it comes from, then exit.
+    /// Validate the configuration, and print each setting with its value and source.
     ///
-    /// First it does what a start does with the settings, without listening and without touching the data: it opens key
-    /// stores, trust stores and login files, and asks identity providers. What would end a start ends it with code 2.
+    /// Runs the same checks as broker startup, without opening listeners or touching the data: it opens key stores,
+    /// trust stores and credential files, and contacts identity providers. Exits with code 2 if the configuration would
+    /// fail startup.
     Config,
-    /// Print a generated document: apis, configuration or metrics.
+    /// Print reference documentation: apis, configuration or metrics.
     Docs {
+        /// The reference to print: apis, configuration or metrics.
         document: String,
     },
-    /// Print a text file in UTF-8 with plain line ends, however it was saved: for scripts that read what users write.
+    /// Print a text file as UTF-8 with LF line endings, for scripts that read user-written files.
     #[command(hide = true)]
     Text {
         file: PathBuf,
@@ -164,7 +168,7 @@ fn run_with_broker_flags() -> ExitCode {
     let name = matches.as_ref().ok().and_then(|matches| matches.subcommand_name());
     // `Cli` would take the name of a client for no command, which starts the broker.
     if let Some(name) = name.filter(|name| !Command::has_subcommand(name)) {
-        return refuse(&format!("{name} is a client: --config, --override and --data-dir are the broker's flags"), 2);
+        return refuse(&format!("{name} does not accept the broker's flags --config, --override and --data-dir"), 2);
     }
     let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
@@ -174,7 +178,7 @@ fn run_with_broker_flags() -> ExitCode {
     if let Some(Command::Dev(dev)) = &cli.command {
         return match sources(&cli, Vec::new()) {
             _ if cli.data_dir.is_some() => {
-                refuse("--data-dir: `ottla dev` keeps no data; TMPDIR says where it works", 2)
+                refuse("`ottla dev` does not accept --data-dir: it uses a temporary directory in TMPDIR", 2)
             }
             Ok(sources) => dev.run(sources),
             Err(refusal) => refuse(&refusal, 2),
@@ -234,7 +238,7 @@ fn explain(wrong: &clap::Error, is_kafkas: bool) -> ExitCode {
 fn sources(cli: &Cli, env: Vec<(String, String)>) -> Result<Sources, String> {
     let mut overrides = Vec::new();
     if let Some(directory) = &cli.data_dir {
-        let text = directory.to_str().ok_or_else(|| format!("--data-dir {}: not UTF-8", directory.display()))?;
+        let text = directory.to_str().ok_or_else(|| format!("--data-dir {}: not valid UTF-8", directory.display()))?;
         overrides.push(("log.dirs".to_owned(), text.to_owned()));
     }
     for pair in &cli.overrides {
@@ -269,7 +273,7 @@ fn with_host_name(Loaded { config, mut warnings }: Loaded) -> Loaded {
         Ok(name) => config.with_host_name(&name),
         Err(why) => {
             warnings.push(format!(
-                "{why}; only clients on this machine can connect, because they are told `localhost` (set \
+                "{why}; only clients on this machine can connect, because the broker advertises `localhost` (set \
                  advertised.listeners)"
             ));
             config

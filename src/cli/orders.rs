@@ -35,20 +35,20 @@ const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 // A doc comment would become the help of the command.
 #[derive(Args)]
 pub(super) struct OrderArgs {
-    /// Wait so many seconds at most, also for brokers that are away [default: until the live brokers and the tier are
-    /// done]
+    /// The maximum time to wait, including for unavailable brokers [default: until the live brokers and tiered storage
+    /// finish]
     #[arg(long, value_name = "SECONDS", global = true)]
     timeout: Option<u32>,
 
-    /// Write the receipt to this file, as JSON [default for an erasure: erasure-TOPIC-ORDER.json]
+    /// Write the receipt to this file as JSON [default for an erasure: erasure-TOPIC-JOB.json]
     #[arg(long, value_name = "FILE", global = true)]
     receipt: Option<PathBuf>,
 
-    /// Print one line of JSON
+    /// Print the output as one line of JSON
     #[arg(long, global = true)]
     pub json: bool,
 
-    /// Do not ask
+    /// Do not ask for confirmation
     #[arg(long, short = 'y', global = true)]
     pub yes: bool,
 
@@ -71,15 +71,15 @@ impl OrderArgs {
         keys: &[Vec<u8>],
     ) -> Result<Receipt, String> {
         let given = client.give_order(action, topic, keys).await.map_err(|error| match error.code() {
-            ErrorCode::TopicAuthorizationFailed => format!("you lack the right Delete on the topic {topic}"),
-            ErrorCode::ClusterAuthorizationFailed => "you lack the right Alter on the cluster".to_owned(),
+            ErrorCode::TopicAuthorizationFailed => format!("missing Delete permission on topic {topic}"),
+            ErrorCode::ClusterAuthorizationFailed => "missing Alter permission on the cluster".to_owned(),
             _ => error.into(),
         })?;
         for SilentNode { node, why } in &given.unconfirmed {
-            warn(&format!("node {node} has not confirmed the order: {why}"));
+            warn(&format!("node {node} has not confirmed the job: {why}"));
         }
         let id = given.id;
-        print_error(&format!("Order {id} is given. If this command ends early: ottla erase --order {id}"));
+        print_error(&format!("Job {id} started. If this command is interrupted, run: ottla erase --order {id}"));
         self.follow(client, id).await
     }
 
@@ -97,9 +97,11 @@ impl OrderArgs {
         if let Some(file) = self.receipt.clone().or_else(default) {
             let shown = file.display();
             store(&receipt, &file).map_err(|why| {
-                format!("--receipt {shown}: {why}. The order stands: `ottla erase --order {id} --receipt FILE`")
+                format!(
+                    "--receipt {shown}: {why}. The job is not affected; run `ottla erase --order {id} --receipt FILE`"
+                )
             })?;
-            print_error(&format!("The receipt is in {shown}."));
+            print_error(&format!("Saved the receipt to {shown}."));
         }
         // They come last, and also reach a terminal when standard output is redirected.
         receipt.warnings.iter().for_each(|warning| warn(warning));
@@ -108,7 +110,7 @@ impl OrderArgs {
 
     async fn wait(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
         let (env, began) = (client.env(), client.env().now());
-        let mut line = ProgressLine::new("order", began);
+        let mut line = ProgressLine::new("job", began);
         let mut known = None;
         loop {
             let answer = client.orders(Some(id)).await;
@@ -117,11 +119,13 @@ impl OrderArgs {
                 Ok(Some(receipt)) if self.is_over(&receipt.order) => return Ok(receipt),
                 Ok(Some(receipt)) => {
                     let (done, left) = (receipt.reached.len(), receipt.not_reached.len());
-                    line.show(env.now(), &format!("{done} of {} places are done", done + left), Vec::new());
+                    line.show(env.now(), &format!("{done} of {} locations complete", done + left), Vec::new());
                     known = Some(receipt);
                 }
                 Ok(None) if known.is_some() || env.now() < began + UNKNOWN_TIMEOUT => {}
-                Ok(None) => return Err(format!("there is no order {id}, or you may not describe its topic")),
+                Ok(None) => {
+                    return Err(format!("job {id} does not exist, or you are not authorized to describe its topic"));
+                }
                 Err(error) if known.is_none() => return Err(error.into()),
                 Err(error) => line.show(env.now(), "waiting for the cluster", vec![error.into()]),
             }

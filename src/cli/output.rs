@@ -47,7 +47,7 @@ pub(super) fn print_json(value: &impl Serialize) {
 /// Says on standard error which nodes are missing from what was printed.
 pub(super) fn warn_of_silent(silent: &[SilentNode]) {
     for SilentNode { node, why } in silent {
-        print_error(&format!("ottla: warning: the facts of node {node} are missing: {}", printable(why)));
+        print_error(&format!("ottla: warning: no diagnostics from node {node}: {}", printable(why)));
     }
 }
 
@@ -58,15 +58,17 @@ pub(super) fn confirm(question: &str, yes: bool) -> Result<(), String> {
     }
     let question = printable(question);
     if !io::stdin().is_terminal() {
-        return Err(format!("{question} There is no terminal to ask on, so nothing was changed. Add --yes."));
+        return Err(format!(
+            "{question} Cannot ask for confirmation without a terminal, so nothing was changed. Add --yes."
+        ));
     }
     // The pipe may be closed.
     let _ = write!(io::stderr(), "{question} [y/N] ");
     let mut answer = String::new();
-    io::stdin().read_line(&mut answer).map_err(|failure| format!("cannot read the answer: {failure}"))?;
+    io::stdin().read_line(&mut answer).map_err(|failure| format!("cannot read the confirmation: {failure}"))?;
     match answer.trim().to_lowercase().as_str() {
         "y" | "yes" => Ok(()),
-        _ => Err("nothing was changed".into()),
+        _ => Err("cancelled; nothing was changed".into()),
     }
 }
 

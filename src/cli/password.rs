@@ -33,23 +33,23 @@ fn ask_twice() -> Result<String, String> {
         only_line(&line)
     };
     set_terminal("-echo")?;
-    let typed = ask("Password").and_then(|first| Ok((first, ask("Once more")?)));
+    let typed = ask("Password").and_then(|first| Ok((first, ask("Confirm password")?)));
     set_terminal("echo")?;
     let (first, second) = typed?;
-    (first == second).then_some(first).ok_or_else(|| "the two passwords differ, so nothing was changed".into())
+    (first == second).then_some(first).ok_or_else(|| "the passwords do not match, so nothing was changed".into())
 }
 
 fn set_terminal(mode: &str) -> Result<(), String> {
     match Command::new("stty").arg(mode).stdout(Stdio::null()).status() {
         Ok(status) if status.success() => Ok(()),
-        _ => Err("stty cannot hide what is typed here: pipe the password in, or use --password-file".into()),
+        _ => Err("stty cannot disable terminal echo: pipe the password in, or use --password-file".into()),
     }
 }
 
 fn only_line(text: &str) -> Result<String, String> {
     let line = text.trim_end_matches(['\r', '\n']);
     match line.contains(['\r', '\n']) {
-        true => Err("the password has several lines".into()),
+        true => Err("the password must be a single line".into()),
         false => Ok(line.to_owned()),
     }
 }

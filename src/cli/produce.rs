@@ -16,15 +16,16 @@ use ottla_base::phrases::counted;
 use ottla_records::Header;
 use ottla_tools::records::{LineFormat, LineMeaning, LineRules, StopRequest, TopicProducer, produce_lines};
 
-/// Write records to a topic: one for each line of standard input or of a file.
+/// Produce records to a topic, one per line of standard input or a file.
 ///
-/// Each record is stored once, and acknowledged by all in-sync replicas. A key chooses its partition as in Kafka's Java
-/// producer. A topic that does not exist is created, if the broker allows that.
+/// Each record is written exactly once and acknowledged by all in-sync replicas. Keys are partitioned as in Kafka's
+/// Java producer. A missing topic is created if the broker allows it.
 ///
-/// Input may be saved in any usual way: with CRLF, with a byte order mark, as UTF-16. Blank lines are passed over, and
-/// blanks at the end of a text are dropped; --exact keeps all of it. Bytes that are not UTF-8 stay as they are.
+/// CRLF line endings, byte order marks and UTF-16 input are handled automatically. Blank lines are skipped and trailing
+/// whitespace is trimmed, unless you use --exact. Bytes that are not valid UTF-8 are kept unchanged.
 ///
-/// Exit code: 0 every record is stored, 1 an error names the first line that is not, 2 the command line is wrong.
+/// Exit codes: 0 all records were written, 1 failure (the error reports the first line that was not written), 2 invalid
+/// command line.
 #[derive(Args)]
 #[command(after_help = r#"Examples:
   echo hello | ottla produce greetings
@@ -33,50 +34,52 @@ use ottla_tools::records::{LineFormat, LineMeaning, LineRules, StopRequest, Topi
   echo o-17 | ottla produce orders --tombstones
   ottla consume orders --until end --json | ottla produce orders-copy --json"#)]
 pub(super) struct ProduceArgs {
-    /// The topic to write to.
+    /// The topic to produce to.
     topic: String,
 
     /// Read this file instead of standard input.
     #[arg(long, short)]
     file: Option<PathBuf>,
 
-    /// The key of every record.
+    /// Use this key for every record.
     #[arg(long, short, conflicts_with_all = ["key_separator", "tombstones", "json"])]
     key: Option<String>,
 
-    /// Each line is a key, this text, and a value; \t is a tab.
+    /// Split each line into a key and a value at this separator; \t means a tab.
     #[arg(long, short = 'K', value_name = "TEXT", value_parser = separator, conflicts_with = "json")]
     key_separator: Option<String>,
 
-    /// A header for every record; may be given often.
+    /// Add this header to every record; can be repeated.
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<Header>,
 
-    /// The partition of every record.
+    /// Produce every record to this partition.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
 
-    /// Each line is a key to delete. With --key-separator, only a line with an empty value is.
+    /// Produce a tombstone for the key on each line. With --key-separator, only for lines with an empty value.
     #[arg(long, conflicts_with = "json")]
     tombstones: bool,
 
-    /// How batches are compressed.
+    /// The compression codec.
     #[arg(long, short = 'z', value_name = "CODEC", value_parser = CODECS, default_value = "none")]
     compression: String,
 
-    /// Each line is a JSON object, as `ottla consume --json` prints it.
+    /// Read each line as a JSON object, in the format of `ottla consume --json`.
     ///
-    /// The fields are value, key, headers, partition and timestamp; only value is needed, and null makes a tombstone.
-    /// A key or value that is no string is stored as it is written. Other bytes stand in key_base64 and value_base64.
-    /// Headers are an object, or a list of objects with key and value. The fields topic and offset have no effect.
+    /// The fields are value, key, headers, partition and timestamp. Only value is required, and a null value produces a
+    /// tombstone. A key or value that is not a string is stored as its JSON text. For binary data, use key_base64 and
+    /// value_base64. Headers are an object, or an array of objects with key and value. The topic and offset fields are
+    /// ignored.
     #[arg(long)]
     json: bool,
 
-    /// With --json: place records by their keys. Otherwise a partition that the topic lacks is an error.
+    /// With --json: ignore the partition field and partition by key. Without this flag, a nonexistent partition is an
+    /// error.
     #[arg(long, requires = "json")]
     ignore_partitions: bool,
 
-    /// Every line is a record with all its bytes up to the line feed, even an empty one.
+    /// Keep every byte of each line up to the line feed, and produce empty lines too.
     #[arg(long, conflicts_with = "json")]
     exact: bool,
 
@@ -99,10 +102,10 @@ impl ProduceArgs {
         let mut producer = TopicProducer::open(&client, &self.topic, codec_named(&self.compression)).await?;
         if let Some(partition) = self.partition.filter(|partition| *partition >= producer.partitions()) {
             let has = counted(producer.partitions(), "partition");
-            return Err(format!("--partition {partition}: topic {} has {has}, counted from 0", self.topic));
+            return Err(format!("--partition {partition}: topic {} has {has}, numbered from 0", self.topic));
         }
         if file.is_none() && io::stdin().is_terminal() {
-            print_error("Type one record on each line. Ctrl-D ends.");
+            print_error("Enter one record per line. Press Ctrl-D to finish.");
         }
         let (format, stop) = (self.format(), StopRequest::default());
         let produced = produce_lines(env, &mut producer, &format, input, &stop);

@@ -22,15 +22,15 @@ fn find(name: &str) -> Result<PathBuf, String> {
     }
     let home = || Some(PathBuf::from(variable("HOME")?).join(".config"));
     let base = variable("XDG_CONFIG_HOME").map(PathBuf::from).or_else(home);
-    let folder = base.ok_or("HOME is not set, so give the path of a file")?.join("ottla/profiles");
+    let folder = base.ok_or("HOME is not set; specify a file path instead")?.join("ottla/profiles");
     let file = folder.join(format!("{}{ENDING}", name.strip_suffix(ENDING).unwrap_or(name)));
     // A file that cannot be looked at has a better error when it is read.
     if file.try_exists().unwrap_or(true) {
         return Ok(file);
     }
     let others = match names_in(&folder).join(", ") {
-        names if names.is_empty() => "A profile is a file of Kafka's client properties, with bootstrap.servers.".into(),
-        names => format!("The profiles in that folder are: {names}."),
+        names if names.is_empty() => "A profile is a Kafka client properties file that sets bootstrap.servers.".into(),
+        names => format!("Available profiles: {names}."),
     };
     Err(format!("{} does not exist. {others}", file.display()))
 }

@@ -18,10 +18,10 @@ use ottla_base::phrases::{counted, grouped, printable};
 use ottla_offline::{ErasureClaim, Proof};
 use ottla_tools::receipt::{Receipt, order_text};
 
-const NOTHING_FOUND: &str = "no batch of the topic was found, so nothing was checked. Name the directories or the \
-                             backup of a broker that has it";
-const OLD_VERSIONS: &str = "the bucket keeps old versions of objects, which can hold erased records and destroyed keys \
-                            and were not checked. Delete them, then add --ignore-object-versions";
+const NOTHING_FOUND: &str = "no batch of the topic was found, so nothing was checked. Specify the data directories or \
+    backup of a broker that hosts the topic";
+const OLD_VERSIONS: &str = "the bucket keeps old versions of objects, which were not checked and can contain erased \
+    records and destroyed keys. Delete them, then add --ignore-object-versions";
 
 /// What `verify` was asked to prove.
 pub(super) struct ProofRequest<'a> {
@@ -65,7 +65,7 @@ impl ProofRequest<'_> {
         with_progress("verify", measure, || run_client(in_runtime));
         match outcome {
             Some(Ok(SearchedPlaces { disks: None, tier: None, .. })) => {
-                refuse("name data directories, a backup, or settings with ottla.tier.url", 2)
+                refuse("specify data directories, a backup, or a configuration that sets ottla.tier.url", 2)
             }
             Some(Ok(searched)) => self.print(&receipt, &searched),
             Some(Err(why)) => refuse(&why, 2),
@@ -76,7 +76,8 @@ impl ProofRequest<'_> {
     fn read_receipt(&self) -> Result<(Receipt, ErasureClaim), String> {
         let text = read_text(self.receipt).map_err(|why| format!("--receipt {why}"))?;
         let blame = |why: String| format!("--receipt {}: {why}", self.receipt.display());
-        let receipt: Receipt = serde_json::from_str(&text).map_err(|why| blame(format!("is no receipt: {why}")))?;
+        let receipt: Receipt =
+            serde_json::from_str(&text).map_err(|why| blame(format!("not a valid receipt: {why}")))?;
         let claim = ErasureClaim::new(&receipt.cluster_id, &receipt.order).map_err(blame)?;
         Ok((receipt, claim))
     }
@@ -101,9 +102,9 @@ impl ProofRequest<'_> {
             }));
             return code;
         }
-        print_line(format_args!("Order {}: {}.", receipt.order.id, order_text(&receipt.order)));
+        print_line(format_args!("Job {}: {}.", receipt.order.id, order_text(&receipt.order)));
         let of_disks = disks.map(|proof| summary(proof, "log", "batches"));
-        print_line(format_args!("Directories: {}", of_disks.as_deref().unwrap_or("not checked, none is named")));
+        print_line(format_args!("Directories: {}", of_disks.as_deref().unwrap_or("not checked, none specified")));
         let of_tier = tier.map(|proof| summary(proof, "pack", "runs"));
         print_line(format_args!("Tier: {}", of_tier.as_deref().unwrap_or("not checked, ottla.tier.url is not set")));
         if searched.has_versions && self.ignore_object_versions {
@@ -113,8 +114,10 @@ impl ProofRequest<'_> {
         unchecked.iter().for_each(print_line);
         print_line(match is_proved {
             false => "NOT PROVED",
-            true if proofs().all(|it| it.opened == 0) => "proved: no batch was opened, since their keys are destroyed",
-            true => "proved: nothing that was checked gives an erased record",
+            true if proofs().all(|it| it.opened == 0) => {
+                "proved: no batch is readable, because the keys were destroyed"
+            }
+            true => "proved: nothing that was checked contains an erased record",
         });
         code
     }
@@ -130,5 +133,5 @@ fn summary(proof: &Proof, place: &str, closed: &str) -> String {
     if is_empty(proof) {
         return format!("{places}; no batch of the topic was found");
     }
-    format!("{places}; batches opened: {opened}; {closed} whose key is destroyed: {}", grouped(proof.closed))
+    format!("{places}; batches read: {opened}; {closed} with a destroyed key: {}", grouped(proof.closed))
 }

@@ -13,29 +13,33 @@ use ottla_base::ids::BrokerId;
 use ottla_config::Config;
 use ottla_offline::{RecoverRequest, Rescue, RescueKind};
 
-/// Make this stopped node the only voter of its cluster, after most controllers are lost or all have new addresses.
+/// Recover from a lost controller quorum by making this stopped node the only voter.
 ///
-/// Give the settings that the node will start with (--config), and stop every other controller first. If several have
-/// their disks, choose the one whose metadata ends at the highest offset (--dry-run shows it). The command shows what
-/// will be kept and what may be lost, and asks before it changes anything. Epochs and producer ids continue far above
-/// the old ones. The other voters are refused until they run `ottla recover --rejoin`, or have a new disk.
+/// Use this after a majority of the controllers is permanently lost, or all of them have new addresses. Stop every
+/// other controller first, and specify the configuration that this node will start with (--config). If several
+/// controllers still have their disks, choose the one with the highest metadata end offset, which --dry-run shows.
 ///
-/// Exit code: 0 done (or shown, with --dry-run), 1 refused, not confirmed or failed, 2 a flag or a setting is wrong.
+/// The command shows what will be kept and what may be lost, and asks for confirmation. Epochs and producer IDs resume
+/// far above their previous values. The other voters are rejected until they run `ottla recover --rejoin` or start with
+/// a new disk.
+///
+/// Exit codes: 0 success, 1 failed or not confirmed, 2 invalid command line or configuration.
 #[derive(Args)]
 pub(super) struct Recover {
-    /// Also leave the other brokers: serve every partition of this node with one replica. For a restored copy.
+    /// Also remove the other brokers, and serve each of this node's partitions with one replica. Use this for a
+    /// restored backup.
     #[arg(long)]
     alone: bool,
 
-    /// For the other nodes: set this node's metadata aside and keep its partitions, so that it joins the recovered one.
+    /// Prepare another node to join the recovered one: set its metadata aside and keep its partitions.
     #[arg(long, conflicts_with = "alone")]
     rejoin: bool,
 
-    /// Show the plan, and change nothing.
+    /// Show the plan without changing anything.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
 
-    /// Confirm the plan without a question.
+    /// Do not ask for confirmation.
     #[arg(long, short = 'y')]
     yes: bool,
 }
@@ -56,7 +60,7 @@ impl Recover {
             return Ok(());
         }
         if !self.yes && !is_confirmed() {
-            return Err("not confirmed, and nothing was changed. Answer yes, or give --yes".into());
+            return Err("not confirmed, so nothing was changed. Type yes, or use --yes".into());
         }
         rescue.carry_out(|step| print_error(&format!("recover: {step}"))).map(print_line)
     }
@@ -81,7 +85,7 @@ impl Recover {
 }
 
 fn is_confirmed() -> bool {
-    print_error("Are all other controllers stopped, or cut off from this node? Type yes to go on:");
+    print_error("Are all other controllers stopped or isolated from this node? Type yes to continue:");
     let mut answer = String::new();
     std::io::stdin().read_line(&mut answer).is_ok() && answer.trim().eq_ignore_ascii_case("yes")
 }

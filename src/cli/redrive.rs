@@ -10,62 +10,64 @@ use ottla_base::phrases::printable;
 use ottla_client::Address;
 use ottla_tools::redrive::{self, Filter, RedrivePlan};
 
-/// Send records of a dead-letter topic back to the topics that they come from, in any Kafka cluster.
+/// Send records from a dead-letter topic back to their original topics.
 ///
-/// It knows the dead letters of share groups, Kafka Connect, Kafka Streams and Spring by their headers. Each record
-/// goes to its original partition with the headers that it had, and with ottla.redrive.attempts, which counts how often
-/// it was sent back. Dead letters stay in their topic; a consumer group remembers which ones were sent, so that the
-/// next run goes on after them. A run that is stopped can be started again.
+/// Works with any Kafka cluster, and recognizes the dead-letter headers of share groups, Kafka Connect, Kafka Streams
+/// and Spring. Each record is sent to its original partition with its original headers, plus ottla.redrive.attempts,
+/// which counts its redrives.
 ///
-/// Exit code: 0 everything that was picked was sent, 1 some records were refused or the run ended early, 2 the command
-/// line or a setting is wrong.
+/// Records stay in the dead-letter topic. A consumer group tracks which ones were sent, so the next run continues after
+/// them and an interrupted run can be restarted.
+///
+/// Exit codes: 0 all selected records were sent, 1 some records were rejected or the run ended early, 2 invalid command
+/// line or configuration.
 #[derive(Args)]
 pub(super) struct Redrive {
     #[command(flatten)]
     client: ClientArgs,
 
-    /// The topic with the dead letters.
+    /// The dead-letter topic.
     #[arg(long)]
     topic: String,
 
-    /// Say what would be sent, and send nothing.
+    /// Show what would be sent without sending anything.
     #[arg(long)]
     dry_run: bool,
 
-    /// Send at most this many records a second.
+    /// The maximum number of records to send per second.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(u32).range(1..))]
     rate: Option<u32>,
 
-    /// End after this many records.
+    /// Exit after this many records.
     #[arg(long, value_name = "N")]
     max_records: Option<u64>,
 
-    /// Only records that come from this topic; may be repeated. It also confirms a topic that is rejected because a
-    /// writer of the dead-letter topic has no access to it.
+    /// Send only records that came from this topic; can be repeated. This also allows a topic that would be rejected
+    /// because a producer to the dead-letter topic has no access to it.
     #[arg(long, value_name = "TOPIC")]
     from: Vec<String>,
 
-    /// Only records that this group, or connector, gave up; may be given often.
+    /// Send only records that failed in this group or connector; can be repeated.
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
 
-    /// Only records whose error has this text.
+    /// Send only records whose error contains this text.
     #[arg(long, value_name = "TEXT", default_value = "", hide_default_value = true)]
     error: String,
 
-    /// Leave records that were sent back this often already.
+    /// Skip records that were already redriven this many times.
     #[arg(long, value_name = "N")]
     max_attempts: Option<u32>,
 
-    /// Send everything to this topic instead.
+    /// Send all records to this topic instead of their original topics.
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
 
-    /// Also send what an earlier run has sent.
+    /// Also resend records that an earlier run sent.
     #[arg(long)]
     again: bool,
 
-    /// The consumer group that remembers what was sent [default: redrive-TOPIC].
+    /// The consumer group that tracks which records were sent [default: redrive-TOPIC].
     #[arg(long, value_name = "GROUP")]
     memory: Option<String>,
 }

@@ -16,30 +16,32 @@ Examples:
   ottla refusals --principal User:alice --topic orders
   ottla refusals --json";
 
-/// Show what the brokers have refused, why, and the command that would allow it.
+/// Show rejected requests, the reason for each, and how to fix it.
 ///
-/// Missing ACLs, failed logins and TLS handshakes, batches that are too large or invalid, fenced producers, quotas and
-/// more, since each broker started, the latest first. Without Describe on the cluster you see your own. Needs Ottla.
+/// Covers missing ACLs, failed authentication and TLS handshakes, oversized or invalid batches, fenced producers, quota
+/// violations and more. Entries date back to each broker's startup, and are listed newest first.
+///
+/// Without Describe on the cluster, only your own requests are shown. Requires Ottla brokers.
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct RefusalsArgs {
-    /// Only those of this principal, such as User:alice, and its failed logins.
+    /// Show only requests from this principal, such as User:alice, including its failed authentication attempts.
     #[arg(long, value_name = "TYPE:NAME", value_parser = principal)]
     principal: Option<String>,
 
-    /// Only those of this client id.
+    /// Show only requests with this client ID.
     #[arg(long, value_name = "ID")]
     client_id: Option<String>,
 
-    /// Only those about this topic.
+    /// Show only requests for this topic.
     #[arg(long, conflicts_with = "group")]
     topic: Option<String>,
 
-    /// Only those about this group.
+    /// Show only requests for this group.
     #[arg(long)]
     group: Option<String>,
 
-    /// Print JSON.
+    /// Print the output as JSON.
     #[arg(long)]
     json: bool,
 
@@ -54,7 +56,7 @@ impl RefusalsArgs {
             found.refusals.retain(|row| self.is_wanted(row));
             warn_of_silent(&found.silent);
             if !found.is_everybodys {
-                print_error("ottla: these are only your own refusals: those of others need Describe on the cluster");
+                print_error("ottla: showing only your own requests; listing all requires Describe on the cluster");
             }
             if self.json {
                 print_json(&found);
@@ -62,14 +64,20 @@ impl RefusalsArgs {
             }
             let now_ms = env.wall_ms();
             if found.refusals.is_empty() {
-                print_line(format!("No such refusal in the last {}.", time_span(now_ms - found.since_ms)));
+                print_line(format!(
+                    "No matching rejected requests in the last {}.",
+                    time_span(now_ms - found.since_ms)
+                ));
             }
             for (place, row) in found.refusals.iter().enumerate() {
                 let lines = (place > 0).then(String::new).into_iter().chain(lines_of(row, now_ms));
                 lines.for_each(|line| print_line(printable(&line)));
             }
             if found.left_out > 0 {
-                print_error(&format!("ottla: the brokers had no room for {}", counted(found.left_out, "more refusal")));
+                print_error(&format!(
+                    "ottla: {} not shown: a broker's list is full",
+                    counted(found.left_out, "more rejection")
+                ));
             }
             Ok(())
         })
@@ -89,7 +97,7 @@ impl RefusalsArgs {
 /// A name without a type is that of a user.
 pub(super) fn principal(text: &str) -> Result<String, String> {
     match text {
-        "" => Err("a principal is written User:NAME".into()),
+        "" => Err("expected a principal such as User:alice".into()),
         _ if text.contains(':') => Ok(text.into()),
         _ => Ok(format!("User:{text}")),
     }
@@ -98,14 +106,14 @@ pub(super) fn principal(text: &str) -> Result<String, String> {
 fn lines_of(row: &RefusedRequest, now_ms: i64) -> Vec<String> {
     let RefusedRequest { api, error, .. } = row;
     let (count, ago) = (counted(row.count, "time"), time_span(now_ms - row.last_ms));
-    let who = if row.principal.is_empty() { "not logged in" } else { &row.principal };
-    let id = if row.client_id.is_empty() { String::new() } else { format!(", client id {}", row.client_id) };
+    let who = if row.principal.is_empty() { "unauthenticated" } else { &row.principal };
+    let id = if row.client_id.is_empty() { String::new() } else { format!(", client ID {}", row.client_id) };
     let mut lines = vec![
         format!("{}.", row.reason),
         format!("  {who}{id}, from {}", row.hosts.join(", ")),
         format!("  {api}: {error}, {count}, last {ago} ago"),
     ];
-    lines.extend(row.is_allowed_now.then(|| "  The ACLs allow it by now.".into()));
+    lines.extend(row.is_allowed_now.then(|| "  The current ACLs allow this request.".into()));
     for remedy in &row.remedies {
         lines.push(format!("  {}:", remedy.purpose));
         lines.extend(remedy.commands.iter().map(|command| format!("    {command}")));

@@ -29,45 +29,46 @@ const TLS_OPTIONS: [(&str, &str); 5] = [
 
 /// The arguments that all commands for schemas share.
 #[derive(Args)]
-#[command(next_help_heading = "The registry")]
+#[command(next_help_heading = "Registry options")]
 pub(super) struct RegistryAccessArgs {
-    /// Its address, as in schema.registry.url.
+    /// The schema registry URL, as in schema.registry.url.
     #[arg(long, global = true, default_value = "http://localhost:8081")]
     url: String,
 
-    /// Log in as this user. The password comes from --password, --password-file or OTTLA_REGISTRY_PASSWORD.
+    /// The user for basic authentication. The password is read from --password, --password-file or
+    /// OTTLA_REGISTRY_PASSWORD.
     #[arg(long, global = true, value_name = "NAME", conflicts_with_all = ["token", "token_file"])]
     user: Option<String>,
 
-    /// The password. Other users of this machine can see it; a file or the variable is safer.
+    /// The password. It is visible to other users of this machine, so prefer the file or environment variable.
     #[arg(long, global = true, conflicts_with = "password_file")]
     password: Option<String>,
 
-    /// A file with the password.
+    /// A file that contains the password.
     #[arg(long, global = true, value_name = "FILE")]
     password_file: Option<PathBuf>,
 
-    /// Log in with this bearer token; also from --token-file or OTTLA_REGISTRY_TOKEN.
+    /// The bearer token. It can also be read from --token-file or OTTLA_REGISTRY_TOKEN.
     #[arg(long, global = true, conflicts_with = "token_file")]
     token: Option<String>,
 
-    /// A file with the token.
+    /// A file that contains the bearer token.
     #[arg(long, global = true, value_name = "FILE")]
     token_file: Option<PathBuf>,
 
-    /// Trust these authorities (PEM), and not those of the system.
+    /// The CA certificates (PEM) to trust instead of the system's.
     #[arg(long, global = true, value_name = "FILE")]
     ca_file: Option<String>,
 
-    /// Log in with this certificate: PEM, with or without its key, or PKCS12 or JKS.
+    /// The client certificate: PEM (with or without its private key), PKCS12 or JKS.
     #[arg(long, global = true, value_name = "FILE")]
     cert_file: Option<String>,
 
-    /// The key of the certificate (PEM), if it has a file of its own.
+    /// The client certificate's private key (PEM), if it is in a separate file.
     #[arg(long, global = true, value_name = "FILE")]
     key_file: Option<PathBuf>,
 
-    /// A file with the password of the key; or set OTTLA_REGISTRY_KEY_PASSWORD.
+    /// A file that contains the private key's password. Alternatively, set OTTLA_REGISTRY_KEY_PASSWORD.
     #[arg(long, global = true, value_name = "FILE")]
     key_password_file: Option<PathBuf>,
 }
@@ -78,14 +79,14 @@ impl RegistryAccessArgs {
         let url = self.url.trim().trim_end_matches('/');
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
         if url.contains('@') {
-            return Err("--url has a user in it: give that with --user and --password-file".into());
+            return Err("--url must not contain credentials: use --user and --password-file".into());
         }
         if !["http", "https"].contains(&&*scheme.to_lowercase()) || rest.is_empty() || rest.contains([',', '?', '#']) {
-            return Err(format!("--url {url}: expected one address, such as http://localhost:8081"));
+            return Err(format!("--url {url}: expected a single URL, such as http://localhost:8081"));
         }
         let tls = self.tls_settings()?;
         if scheme.eq_ignore_ascii_case("http") && !tls.is_empty() {
-            return Err(format!("--url {url} has no TLS, which --ca-file and --cert-file are for: write https://"));
+            return Err(format!("--url {url}: --ca-file and --cert-file require an https:// URL"));
         }
         let access = WebAccess::to(url, &tls, &JavaOptions::of(&environment()), &|path| std::fs::read(path));
         let access = access.map_err(|why| TLS_OPTIONS.iter().fold(why, |why, (key, name)| why.replace(key, name)))?;
@@ -96,13 +97,13 @@ impl RegistryAccessArgs {
     fn authorization(&self) -> Result<Option<Secret>, String> {
         let Some(user) = &self.user else {
             if self.password.is_some() || self.password_file.is_some() {
-                return Err("a password needs --user".into());
+                return Err("a password requires --user".into());
             }
             let token = secret(self.token.as_deref(), self.token_file.as_ref(), "OTTLA_REGISTRY_TOKEN")?;
             return Ok(token.map(|token| bearer_login(token.trim())));
         };
         let password = secret(self.password.as_deref(), self.password_file.as_ref(), "OTTLA_REGISTRY_PASSWORD")?;
-        let password = password.ok_or("--user needs --password, --password-file or OTTLA_REGISTRY_PASSWORD")?;
+        let password = password.ok_or("--user requires --password, --password-file or OTTLA_REGISTRY_PASSWORD")?;
         Ok(Some(basic_login(user, &password)))
     }
 
@@ -110,7 +111,7 @@ impl RegistryAccessArgs {
         let mut settings = Vec::from_iter(self.ca_file.clone().map(|path| ("ssl.truststore.location", path)));
         match (&self.cert_file, &self.key_file) {
             (None, None) => {}
-            (None, Some(_)) => return Err("--key-file needs --cert-file".into()),
+            (None, Some(_)) => return Err("--key-file requires --cert-file".into()),
             (Some(store), None) => settings.push(("ssl.keystore.location", store.clone())),
             (Some(chain), Some(key)) => settings.extend([
                 ("ssl.keystore.certificate.chain", read_text(chain.as_ref())?),

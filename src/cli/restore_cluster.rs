@@ -20,56 +20,58 @@ use ottla_offline::{
     list_restore_points,
 };
 
-/// Make the data directories of a new node from the tier, after all disks of a cluster are lost.
+/// Restore a cluster from tiered storage after all of its disks are lost.
 ///
-/// Run it on every new node, brokers and controllers, with the settings that the node will start with: ottla.tier.url,
-/// and the root key if there was one. The first run takes the bucket from the lost cluster, and asks before; the others
-/// join it, also after some nodes have started. Topics, settings, users, ACLs and groups come back as of the newest
-/// restore point, tiered and compacted topics with what the bucket has of them, and other topics empty. It prints what
-/// is restored and what is missing. If it is interrupted, no broker starts on the directories: run it again.
+/// Run this on every new broker and controller, with the configuration that the node will start with, including
+/// ottla.tier.url and the root key if one was used. The first run asks for confirmation and takes over the bucket from
+/// the lost cluster. Later runs join that restore, even after some nodes have started.
 ///
-/// Exit code: 0 done (or shown, with --dry-run), 1 refused, not confirmed or failed, 2 a flag or a setting is wrong.
+/// Topics, settings, users, ACLs and groups are restored as of the newest restore point. Tiered and compacted topics
+/// get the records that are in the bucket, and other topics start empty. The command reports what was restored and what
+/// is missing. If it is interrupted, run it again: a broker does not start on an incomplete restore.
+///
+/// Exit codes: 0 success, 1 failed or not confirmed, 2 invalid command line or configuration.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   ottla restore-cluster --config server.properties --dry-run
   ottla restore-cluster --config server.properties                  # on each node
-  ottla restore-cluster --config server.properties --brokers 4,5    # other ids, or fewer brokers")]
+  ottla restore-cluster --config server.properties --brokers 4,5    # different IDs, or fewer brokers")]
 pub(super) struct RestoreClusterArgs {
-    /// The node.id of every broker of the new cluster [default: those of the lost one]
+    /// The IDs of all brokers in the new cluster [default: the lost cluster's broker IDs]
     #[arg(long, value_name = "ID,...", value_delimiter = ',', value_parser = clap::value_parser!(i32).range(0..))]
     brokers: Vec<i32>,
 
-    /// Which cluster, if the bucket holds several.
+    /// The cluster to restore, if the bucket contains several.
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<String>,
 
-    /// The restore to join or to begin. The command names the numbers when it needs one.
+    /// The restore generation to join or start. If this flag is required, the error message lists the choices.
     #[arg(long, value_name = "NUMBER")]
     generation: Option<i64>,
 
-    /// Let this topic come back empty, for example because objects of it are missing. What the bucket has of it is
-    /// deleted after the start. May be given often.
+    /// Restore this topic empty, for example because some of its objects are missing. Its data in the bucket is deleted
+    /// after startup. Can be repeated.
     #[arg(long, value_name = "NAME")]
     skip_topic: Vec<String>,
 
-    /// Print the restore points that the bucket holds, and change nothing.
+    /// List the restore points in the bucket without changing anything.
     #[arg(long, conflicts_with_all = ["yes", "dry_run", "restore_point"])]
     list: bool,
 
-    /// Restore this point, as --list names it, for example one from before a topic was deleted [default: the newest]
+    /// The restore point to use, from --list, such as one from before a topic was deleted [default: the newest]
     #[arg(long, value_name = "NAME")]
     restore_point: Option<String>,
 
-    /// Show what would be restored and what would be missing. It only reads, and works beside a running cluster.
+    /// Show what would be restored and what would be missing. Read-only, and safe while the cluster is running.
     #[arg(long, conflicts_with = "yes")]
     dry_run: bool,
 
-    /// Print the statement as one line of JSON, with the offsets of every partition.
+    /// Print the report as one line of JSON, including the offsets of every partition.
     #[arg(long)]
     json: bool,
 
-    /// Do not ask.
+    /// Do not ask for confirmation.
     #[arg(long, short = 'y')]
     yes: bool,
 }

@@ -16,36 +16,37 @@ use ottla_client::facts::all_orders;
 use ottla_offline::{TopicBackup, leave_out_order};
 use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 
-/// Bring one topic from backups into a running cluster, with its offsets and those of its groups.
+/// Restore one topic and its consumer group offsets from backups into a running cluster.
 ///
-/// The topic is created with the partitions and settings that it had. Every committed record gets the offset, key,
-/// value, headers and timestamp that it had. Stop the topic's clients first: they create a deleted topic anew, and the
-/// offsets of a group with active members cannot be set. A run that was interrupted can be started again. The backups
-/// are not changed.
+/// The topic is created with its original partitions and settings. Every committed record keeps its offset, key, value,
+/// headers and timestamp. The backups are not modified, and an interrupted restore can be run again.
 ///
-/// Exit code: 0 all is restored, 1 refused, or not all is restored, 2 the command line or a setting is wrong.
+/// Stop the topic's clients first: they can automatically recreate a deleted topic, and offsets cannot be set for a
+/// group with active members.
+///
+/// Exit codes: 0 success, 1 the restore failed or is incomplete, 2 invalid command line or configuration.
 #[derive(Args)]
 pub(super) struct RestoreTopic {
-    /// Backups of nodes that together hold every partition, and the metadata of a controller.
+    /// Node backups that together contain every partition and a controller's metadata.
     #[arg(required = true, value_name = "BACKUP")]
     backups: Vec<PathBuf>,
 
-    /// The topic in the backups.
+    /// The topic to restore, as named in the backups.
     #[arg(long, value_name = "NAME")]
     topic: String,
 
     #[command(flatten)]
     client: ClientArgs,
 
-    /// Give the restored topic this name.
+    /// Restore the topic under this name.
     #[arg(long = "as", value_name = "NEW_NAME")]
     new_name: Option<String>,
 
-    /// A setting of the topic, instead of the backup's; may be given often. Example: --set retention.ms=-1
+    /// Override a topic setting from the backup, such as retention.ms=-1; can be repeated.
     #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
     settings: Vec<(String, String)>,
 
-    /// Do not set the offsets of groups.
+    /// Do not restore consumer group offsets.
     #[arg(long)]
     no_groups: bool,
 
@@ -105,7 +106,7 @@ impl RestoreTopic {
             return ExitCode::SUCCESS;
         }
         let count = refused_groups.len();
-        refuse(&format!("restore-topic: {count} groups are not set: stop their members and run this again"), 1)
+        refuse(&format!("restore-topic: offsets of {count} groups were not restored: stop their members and retry"), 1)
     }
 }
 

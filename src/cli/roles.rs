@@ -16,10 +16,10 @@ use ottla_tools::access::{
     AclRecord, ClusterAccess, PRESETS, RoleDescription, RolePreset, RoleScope, member_principal,
 };
 
-/// Create roles from presets, and give them to users and groups.
+/// Create roles from presets, and assign them to users and groups.
 ///
-/// A role has the ACLs of the principal Role:NAME, which `ottla acls` changes too. Its members are users, and groups of
-/// an identity provider. Listing needs Describe on the cluster, and a change needs Alter.
+/// A role's permissions are the ACLs of the principal Role:NAME, which you can also edit with `ottla acls`. Its members
+/// are users and identity provider groups. Listing requires Describe on the cluster, and changes require Alter.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -33,7 +33,7 @@ pub(super) struct RolesArgs {
     #[command(subcommand)]
     action: Option<RolesAction>,
 
-    /// Print JSON; after a change, the role as it is then.
+    /// Print the output as JSON. After a change, print the updated role.
     #[arg(long, global = true)]
     json: bool,
 
@@ -45,64 +45,68 @@ pub(super) struct RolesArgs {
 enum RolesAction {
     /// List the roles with their members (the default).
     List,
-    /// Show the members and the rights of a role.
+    /// Show a role's members and permissions.
     Describe { role: String },
-    /// Create a role with the rights of a preset.
+    /// Create a role with the permissions of a preset.
     Create(NewRoleArgs),
-    /// Give a role to users or groups. It applies from their next request on.
+    /// Assign a role to users or groups. It takes effect with their next request.
     Assign(RoleMembersArgs),
-    /// Take a role from users or groups.
+    /// Remove a role from users or groups.
     Unassign(RoleMembersArgs),
-    /// Delete a role: its rights, its denials and its members.
+    /// Delete a role, including its allow and deny ACLs and its memberships.
     Delete {
+        /// The role name.
         role: String,
 
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
     },
-    /// List the presets. This needs no cluster.
+    /// List the presets. Does not connect to a cluster.
     Presets,
 }
 
 #[derive(Args)]
 struct NewRoleArgs {
+    /// The role name.
     role: String,
 
-    /// reader, writer, manager or owner, for some resources; viewer, operator, security-admin or admin, for all.
+    /// The preset: reader, writer, manager or owner (for specific resources), or viewer, operator, security-admin or
+    /// admin (cluster-wide).
     #[arg(long, value_parser = RolePreset::named)]
     preset: &'static RolePreset,
 
-    /// For the topics, groups and transactional ids that begin with this; may be given often.
+    /// Grant access to topics, groups and transactional IDs with this prefix; can be repeated.
     #[arg(long)]
     prefix: Vec<String>,
 
-    /// For this topic, or * for all; may be given often.
+    /// Grant access to this topic, or * for all; can be repeated.
     #[arg(long, value_name = "NAME")]
     topic: Vec<String>,
 
-    /// For this group of consumers, or * for all; may be given often.
+    /// Grant access to this consumer group, or * for all; can be repeated.
     #[arg(long, value_name = "ID")]
     group: Vec<String>,
 
-    /// For this transactional id, or * for all; may be given often.
+    /// Grant access to this transactional ID, or * for all; can be repeated.
     #[arg(long, value_name = "ID")]
     transactional_id: Vec<String>,
 
-    /// If the role exists, add the rights to it.
+    /// Add the permissions to the role if it already exists.
     #[arg(long)]
     extend: bool,
 
-    /// Do not ask where allow.everyone.if.no.acl.found is set.
+    /// Do not ask for confirmation when allow.everyone.if.no.acl.found is set.
     #[arg(long, short)]
     yes: bool,
 }
 
 #[derive(Args)]
 struct RoleMembersArgs {
+    /// The role name.
     role: String,
 
-    /// User:name or Group:name. A name without a type is a user's.
+    /// The members, as User:name or Group:name. A name without a type is treated as a user.
     #[arg(required = true, value_name = "MEMBER")]
     members: Vec<String>,
 }
@@ -123,7 +127,7 @@ impl RolesArgs {
                 Some(RolesAction::Create(new)) => {
                     let acls = new.preset.acls(&new.role, &new.scope())?;
                     if let Some(warning) = access.closing_warning() {
-                        confirm(&format!("{warning}. Create it in {}?", self.client.cluster_name()), new.yes)?;
+                        confirm(&format!("{warning}. Create the role in {}?", self.client.cluster_name()), new.yes)?;
                     }
                     access.create_role(&client, &new.role, &acls, new.extend).await?;
                     access = self.print_changed(&client, &new.role).await?;
@@ -147,12 +151,12 @@ impl RolesArgs {
         if !self.json {
             self.print_role(role);
         }
-        confirm(&format!("Delete the role {name} from {}?", self.client.cluster_name()), yes)?;
+        confirm(&format!("Delete role {name} from {}?", self.client.cluster_name()), yes)?;
         let removed = access.delete_role(client, name).await?;
         match self.json {
             true => print_json(&role_json(role)),
             false => {
-                print_line(format_args!("Deleted the role {}: {}.", printable(name), counted(removed.len(), "ACL")))
+                print_line(format_args!("Deleted role {} and {}.", printable(name), counted(removed.len(), "ACL")))
             }
         }
         Ok(())
@@ -173,7 +177,7 @@ impl RolesArgs {
         if self.json {
             print_json(&Vec::from_iter(roles.map(role_json)));
         } else if access.roles.is_empty() {
-            print_error("There are no roles. `ottla roles presets` shows what `ottla roles create` can make.");
+            print_error("No roles found. See `ottla roles presets` and `ottla roles create`.");
         } else {
             let row = |role: &RoleDescription| vec![role.name.clone(), role.acls.len().to_string(), members(role)];
             print_table(&["ROLE", "ACLS", "MEMBERS"], roles.map(row));
@@ -186,7 +190,7 @@ impl RolesArgs {
         }
         print_line(format_args!("Role:     {}\nMembers:  {}\n", printable(&role.name), printable(&members(role))));
         match role.acls.is_empty() {
-            true => print_line("It has no rights."),
+            true => print_line("This role has no permissions."),
             false => print_acls(&role.acls, false),
         }
     }
@@ -194,7 +198,7 @@ impl RolesArgs {
     fn print_presets(&self) {
         if !self.json {
             let row = |it: &RolePreset| vec![it.name.into(), it.aliases.join(", "), it.summary.into()];
-            return print_table(&["PRESET", "ALSO CALLED", "A MEMBER"], PRESETS.iter().map(row));
+            return print_table(&["PRESET", "ALIASES", "DESCRIPTION"], PRESETS.iter().map(row));
         }
         let described = PRESETS.iter().map(|preset| {
             let rights = preset.rights().map(|(resource_type, operations)| {
@@ -228,7 +232,7 @@ impl RoleMembersArgs {
 }
 
 fn members(role: &RoleDescription) -> String {
-    let dormant = role.dormant.iter().map(|member| format!("{member} (without effect)"));
+    let dormant = role.dormant.iter().map(|member| format!("{member} (no effect)"));
     let all: Vec<String> = role.members.iter().cloned().chain(dormant).collect();
     if all.is_empty() { "none".into() } else { all.join("; ") }
 }

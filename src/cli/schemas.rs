@@ -14,21 +14,21 @@ use super::registry_access::RegistryAccessArgs;
 use super::{print_error, print_line, read_text, refuse};
 use ottla_tools::remote_registry::{DraftReference, RemoteFailure, RemoteRegistry, SchemaDraft};
 
-/// List, show, register and check schemas, in Ottla's registry or any other with Confluent's API.
+/// List, show, register and check schemas in any Confluent-compatible registry.
 ///
-/// A subject is a name with a history of schemas, its versions. Serializers use TOPIC-value for the values of a topic,
-/// and TOPIC-key for its keys. Records name their schema by its id. A new version must be compatible with the earlier
-/// ones; by default it must be able to read what the latest one wrote.
+/// A subject is a named, versioned history of schemas. Serializers use the subject TOPIC-value for a topic's values and
+/// TOPIC-key for its keys. Records refer to their schema by ID. A new version must be compatible with earlier versions;
+/// by default, it must be able to read data written with the latest version.
 ///
-/// Exit code: 0 done, or compatible; 1 the schema is incompatible or invalid; 2 the command line or a file is wrong;
-/// 3 the registry cannot be reached, refuses the user, or does not have what was asked for.
+/// Exit codes: 0 success or compatible, 1 the schema is incompatible or invalid, 2 invalid command line or file, 3 the
+/// registry is unreachable, denied access, or did not find the requested item.
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct SchemasArgs {
     #[command(subcommand)]
     action: SchemasAction,
 
-    /// Print the answer of the registry, as one line of JSON.
+    /// Print the registry's response as one line of JSON.
     #[arg(long, global = true)]
     json: bool,
 
@@ -46,49 +46,50 @@ Examples:
 
 #[derive(Subcommand)]
 enum SchemasAction {
-    /// Print the subjects, or the versions of one.
+    /// List subjects, or the versions of one subject.
     List {
-        /// Print the versions of this subject.
+        /// List the versions of this subject.
         subject: Option<String>,
 
-        /// Only subjects that begin like this.
+        /// List only subjects with this prefix.
         #[arg(long, conflicts_with = "subject")]
         prefix: Option<String>,
 
-        /// Also what is soft-deleted.
+        /// Include soft-deleted subjects and versions.
         #[arg(long)]
         deleted: bool,
     },
     /// Print a schema.
     ///
-    /// Its id, version, type and references go to standard error, so that the output can be saved as a file.
+    /// The schema's ID, version, type and references are written to standard error, so you can redirect the schema to a
+    /// file.
     Show {
-        /// Such as orders-value. With --id it only chooses the context.
+        /// The subject, such as orders-value. With --id, it only selects the context.
         #[arg(required_unless_present = "id")]
         subject: Option<String>,
 
-        /// A number, or latest.
+        /// The version number, or latest.
         #[arg(value_name = "VERSION", default_value = "latest", value_parser = version, conflicts_with = "id")]
         number: VersionArg,
 
-        /// The schema with this id, as in bytes 2 to 5 of a record.
+        /// Look up the schema by ID, as found in bytes 2 to 5 of a serialized record.
         #[arg(long)]
         id: Option<u32>,
 
-        /// Also a version that is soft-deleted.
+        /// Include soft-deleted versions.
         #[arg(long)]
         deleted: bool,
     },
-    /// Add a schema to a subject as its next version, and print its id.
+    /// Register a schema as the next version of a subject, and print its ID.
     ///
-    /// If the subject has this schema already, nothing changes and the id is the same.
+    /// If the subject already has this schema, nothing is changed and the existing ID is printed.
     Register(DraftArgs),
-    /// Say whether a schema could be the next version of a subject, and why not. Nothing changes.
+    /// Check whether a schema is compatible with a subject, without registering it.
     Check {
         #[command(flatten)]
         draft: DraftArgs,
 
-        /// Compare with this version only, and not with those that the subject's compatibility level demands.
+        /// Check against this version only, instead of the versions that the subject's compatibility level requires.
         #[arg(long, value_name = "VERSION")]
         against: Option<u32>,
     },
@@ -96,24 +97,24 @@ enum SchemasAction {
 
 #[derive(Args)]
 struct DraftArgs {
-    /// Such as orders-value.
+    /// The subject, such as orders-value.
     subject: String,
 
-    /// The schema, in UTF-8, Latin-1 or UTF-16; - is standard input.
+    /// The schema file, in UTF-8, Latin-1 or UTF-16, or - for standard input.
     file: PathBuf,
 
-    /// Its format [default: avro for .avsc and .avro, protobuf for .proto, json for .json]
+    /// The schema type [default: avro for .avsc and .avro, protobuf for .proto, json for .json]
     #[arg(long = "type", value_name = "TYPE", ignore_case = true)]
     format: Option<DraftFormat>,
 
-    /// A registered schema that this one uses; may be given often.
+    /// A reference to a registered schema; can be repeated.
     ///
-    /// NAME is Avro's full name of the type, Protobuf's import path, or JSON Schema's $ref. Without SUBJECT, the
-    /// subject has that name; without VERSION it is the latest. Example: shop.Address=address@2
+    /// NAME is the full Avro type name, the Protobuf import path, or the JSON Schema $ref. SUBJECT defaults to NAME,
+    /// and VERSION defaults to the latest. Example: shop.Address=address@2
     #[arg(long = "reference", value_name = "NAME[=SUBJECT][@VERSION]", value_parser = reference)]
     references: Vec<DraftReference>,
 
-    /// Have the registry sort what has no order, so that two spellings of a schema get one id.
+    /// Normalize the schema, so that equivalent schemas get the same ID.
     #[arg(long)]
     normalize: bool,
 }
@@ -174,7 +175,7 @@ impl SchemasArgs {
                 let verdict = registry.check(&draft.subject, &draft.read()?, *against).await?;
                 // A misspelt subject takes every schema.
                 if is_compatible(&verdict) && registry.lacks(&draft.subject).await {
-                    print_error(&format!("the subject {} has no version to compare with", shown(&draft.subject)));
+                    print_error(&format!("subject {} has no version to compare with", shown(&draft.subject)));
                 }
                 (verdict, print_verdict)
             }
@@ -196,7 +197,10 @@ impl DraftArgs {
             (Some(DraftFormat::Protobuf), _) | (None, "proto") => "PROTOBUF",
             (Some(DraftFormat::Json), _) | (None, "json") => "JSON",
             (None, _) => {
-                return Err(format!("{}: give its format: --type avro, protobuf or json", self.file.display()));
+                return Err(format!(
+                    "{}: specify the schema type with --type avro, protobuf or json",
+                    self.file.display()
+                ));
             }
         };
         let text = if self.file == Path::new("-") { read_input()? } else { read_text(&self.file)? };
@@ -213,12 +217,16 @@ impl DraftArgs {
 fn advice(failure: &RemoteFailure) -> &'static str {
     let says = |words: &str| failure.message.contains(words);
     match failure.code {
-        _ if failure.status == 401 && !says("invalid credentials") => "; log in with --user, --token or --cert-file",
-        0 if says("UnknownIssuer") => "; name the authority of its certificate with --ca-file",
-        0 if says("https:") && says("reset") => "; the port may speak http",
-        404 => "; is --url that of a schema registry?",
-        42201 if says("Undefined schema") || says("Could not resolve") => "; name what it uses with --reference",
-        42201 if says("no type \"record\"") => "; for Avro, say --type avro",
+        _ if failure.status == 401 && !says("invalid credentials") => {
+            "; authenticate with --user, --token or --cert-file"
+        }
+        0 if says("UnknownIssuer") => "; specify the registry's CA certificate with --ca-file",
+        0 if says("https:") && says("reset") => "; the port may not use TLS, so try http://",
+        404 => "; check that --url points to a schema registry",
+        42201 if says("Undefined schema") || says("Could not resolve") => {
+            "; specify referenced schemas with --reference"
+        }
+        42201 if says("no type \"record\"") => "; for Avro, use --type avro",
         _ => "",
     }
 }

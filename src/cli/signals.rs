@@ -39,7 +39,7 @@ impl Signals {
     /// Waits for the next signal; returns its name.
     pub(super) async fn next(&self) -> &'static str {
         let (Ok(mut term), Ok(mut int)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) else {
-            tracing::error!("cannot handle signals: SIGTERM ends this process without controlled shutdown");
+            tracing::error!("cannot handle signals: SIGTERM will terminate this process without controlled shutdown");
             return std::future::pending().await;
         };
         // The handlers are in place: no signal is lost in between.

@@ -11,11 +11,11 @@ use ottla_admin::damage::SkipDamaged;
 use ottla_base::ids::PartitionIndex;
 use ottla_client::{ClientError, Destination};
 
-/// Give up the damaged records of a partition, so that consumers can read past them.
+/// Discard a partition's damaged records so that consumers can read past them.
 ///
-/// A broker repairs damaged records from another replica by itself. If no replica has a good copy, `ottla status` names
-/// the partition and the offsets, and consumers stop there. This command tries the repair once more, and then replaces
-/// the records by a gap. They are lost. All other records keep their offsets.
+/// Brokers automatically repair damaged records from another replica. If no replica has an intact copy, consumers stop
+/// at the damage, and `ottla status` reports the partition and offsets. This command retries the repair, and then
+/// replaces the records with an offset gap. The records are permanently lost. All other records keep their offsets.
 ///
 /// Requires Alter on the cluster and Delete on the topic.
 #[derive(Args)]

@@ -16,19 +16,19 @@ use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, StatusSourc
 use ottla_tools::balancing::BalancingOrders;
 use ottla_tools::upgrade;
 
-/// Say whether the cluster is well, and show its nodes, disks and quorum.
+/// Show the cluster's health, nodes, disks and controller quorum.
 ///
-/// With a tier or with encryption it also shows what is on the brokers, what is in the tier, how far uploads lag, and
-/// which topics are encrypted.
+/// With tiered storage or encryption, it also shows local and tiered data sizes, upload lag, and which topics are
+/// encrypted.
 ///
-/// It needs Describe on the cluster; without that it shows what Metadata tells. With Apache Kafka it shows what the
-/// Admin API tells.
+/// The full status requires Describe on the cluster; without it, only basic cluster metadata is shown. On Apache Kafka,
+/// the status is limited to what the Admin API provides.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes:
-  0  the cluster is well
-  1  no broker answers, the login fails, or there is no such topic
-  2  the command line is wrong
+  0  the cluster is healthy
+  1  no broker responded, authentication failed, or the topic does not exist
+  2  invalid command line
   3  degraded: clients are served, but something needs attention, such as under-replicated partitions
   4  impaired: some requests fail, because partitions are offline, the quorum is lost or a disk is full
 
@@ -37,15 +37,15 @@ Examples:
   ottla status --topic orders
   ottla status --json | jq '.problems[].sentence'")]
 pub(super) struct StatusArgs {
-    /// Print one line of JSON
+    /// Print the output as one line of JSON
     #[arg(long)]
     json: bool,
 
-    /// With --json: add the last hour, in points of ten seconds
+    /// With --json: include the last hour of history, at 10-second intervals
     #[arg(long, requires = "json")]
     history: bool,
 
-    /// Show what each partition of this topic has on its leader and in the tier
+    /// Show local and tiered data for each partition of this topic
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
 
@@ -80,7 +80,7 @@ impl StatusArgs {
             let status = status?;
             let tier = match topic {
                 Some(topic) if client.describe_topics(Some(&[topic]), false).await?.is_empty() => {
-                    return Err(format!("there is no topic {}", printable(topic)));
+                    return Err(format!("topic {} does not exist", printable(topic)));
                 }
                 Some(_) => Some(tier?),
                 None => tier.ok().filter(|tier| !tier.is_empty()),
@@ -118,7 +118,7 @@ fn print_status(status: &ClusterStatus, orders: Option<BalancingOrders>, upgrade
         }
     }
     if let Some(sentence) = orders.and_then(|orders| orders.sentence()) {
-        print_line(format_args!("{sentence}: `ottla balance --status` shows the progress."));
+        print_line(format_args!("{sentence}. Check progress with `ottla balance --status`."));
     }
     upgrade.and_then(UpgradeStatus::pending).iter().for_each(print_line);
     let (topics, partitions) = (counted(status.topics, "topic"), counted(status.partitions, "partition"));
@@ -132,8 +132,8 @@ fn print_status(status: &ClusterStatus, orders: Option<BalancingOrders>, upgrade
     status.quorum.iter().for_each(print_quorum);
     match status.source {
         StatusSource::Facts => {}
-        StatusSource::AdminApi => print_line("\nThis is what Kafka's Admin API tells: these brokers keep no facts."),
-        StatusSource::Metadata => print_line("\nThis is what Metadata tells. The rest needs Describe on the cluster."),
+        StatusSource::AdminApi => print_line("\nLimited to Kafka's Admin API: these brokers lack Ottla's diagnostics."),
+        StatusSource::Metadata => print_line("\nBasic metadata only: full status requires Describe on the cluster."),
     }
 }
 
@@ -195,7 +195,7 @@ fn print_quorum(quorum: &QuorumFacts) {
             true => "voter",
             false => "observer",
         };
-        let heard = member.heard_ms.map_or("not by this leader".into(), |ms| time_span(ms) + " ago");
+        let heard = member.heard_ms.map_or("never (by this leader)".into(), |ms| time_span(ms) + " ago");
         vec![member.node.to_string(), role.into(), or_dash(member.behind.map(grouped)), heard]
     });
     print_line("");

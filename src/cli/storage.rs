@@ -11,10 +11,12 @@ use ottla_base::env::Env;
 use ottla_config::{Config, Loaded};
 use ottla_offline::{FormatRequest, Quorum, features};
 
-/// What kafka-storage.sh does: prepare data directories, look at them, draw ids.
+/// Format and inspect data directories, like kafka-storage.sh.
 ///
-/// Formatting is not needed: a broker formats empty directories at its first start. It is there for scripts that call
-/// it, and for choosing the cluster's id and feature levels. Exit code: 0 done, 1 refused.
+/// Formatting is optional: a broker formats empty directories at first startup. Use this command in existing scripts,
+/// or to choose the cluster ID and feature levels.
+///
+/// Exit codes: 0 success, 1 failure.
 #[derive(Args)]
 pub(super) struct Storage {
     #[command(subcommand)]
@@ -24,56 +26,56 @@ pub(super) struct Storage {
 #[derive(Subcommand)]
 enum StorageCommand {
     Format(Format),
-    /// Get information about the data directories that --config names.
+    /// Show information about the configured data directories.
     Info,
-    /// Print the default level of every feature at a release of Kafka.
+    /// Print the default feature levels of a Kafka release.
     VersionMapping {
-        /// Such as 4.0 or 4.0-IV3; the newest stable one without it.
+        /// The release, such as 4.0 or 4.0-IV3 [default: the latest stable release]
         #[arg(long, short = 'r', value_name = "RELEASE")]
         release_version: Option<String>,
     },
-    /// Print what levels of features depend on.
+    /// Print the dependencies of feature levels.
     FeatureDependencies {
-        /// Such as group.version=1; may be given often.
+        /// A feature level, such as group.version=1; can be repeated.
         #[arg(long, short = 'f', value_name = "FEATURE=LEVEL", required = true)]
         feature: Vec<String>,
     },
-    /// Print a random id.
+    /// Print a random UUID.
     RandomUuid,
 }
 
-/// Format the data directories that --config names.
+/// Format the configured data directories.
 #[derive(Args)]
 struct Format {
-    /// The id of the cluster: any text, the same for all its nodes. random-uuid prints one.
+    /// The cluster ID: any string, identical on all nodes. Generate one with random-uuid.
     #[arg(long, short = 't', value_name = "ID")]
     cluster_id: String,
 
-    /// Skip directories that are formatted already, instead of refusing.
+    /// Skip directories that are already formatted instead of failing.
     #[arg(long, short = 'g')]
     ignore_formatted: bool,
 
-    /// The release whose feature levels the cluster begins with.
+    /// The Kafka release that determines the initial feature levels.
     #[arg(long, short = 'r', value_name = "RELEASE")]
     release_version: Option<String>,
 
-    /// A level of one feature; may be given often. Levels this broker does not support are refused.
+    /// The initial level of a feature; can be repeated. Unsupported levels are rejected.
     #[arg(long, short = 'f', value_name = "FEATURE=LEVEL")]
     feature: Vec<String>,
 
-    /// This node alone is the first quorum; controller.quorum.voters must not be set.
+    /// Make this node the only initial voter. controller.quorum.voters must not be set.
     #[arg(long, short = 's', group = "quorum")]
     standalone: bool,
 
-    /// The first quorum is said elsewhere; controller.quorum.voters should not be set.
+    /// Format without initial voters, to join a quorum defined elsewhere. controller.quorum.voters should not be set.
     #[arg(long, short = 'N', group = "quorum")]
     no_initial_controllers: bool,
 
-    /// The first quorum, as id@host:port:directory-id, separated by commas; this node is one of them.
+    /// The initial voters, including this node, as a comma-separated list of id@host:port:directory-id.
     #[arg(long, short = 'I', value_name = "VOTERS", group = "quorum")]
     initial_controllers: Option<String>,
 
-    /// A user that the cluster begins with, as SCRAM-SHA-256=[name=admin,password=secret]; may be given often.
+    /// An initial SCRAM credential, such as SCRAM-SHA-256=[name=admin,password=secret]; can be repeated.
     #[arg(long, short = 'S', value_name = "CREDENTIAL")]
     add_scram: Vec<String>,
 }
@@ -101,7 +103,7 @@ impl Storage {
                 }
                 ExitCode::SUCCESS
             }
-            StorageCommand::Format(_) | StorageCommand::Info => refuse("the settings cannot be read", 1),
+            StorageCommand::Format(_) | StorageCommand::Info => refuse("cannot read the configuration", 1),
         }
     }
 

@@ -57,7 +57,7 @@ pub(super) async fn until_signal<T>(
         outcome = env.timeout(STOP_GRACE, work) => outcome,
         _ = signals.next() => None,
     };
-    let unanswered = || Err("stopped before the cluster had answered the last requests".into());
+    let unanswered = || Err("interrupted before the cluster responded to the last requests".into());
     (outcome.unwrap_or_else(unanswered), Some(ExitCode::from(128 + signal as u8)))
 }
 
@@ -83,7 +83,7 @@ pub(super) fn codec_named(name: &str) -> Codec {
 
 /// A separator, in which `\t` stands for the tab that is hard to type in a shell.
 pub(super) fn separator(text: &str) -> Result<String, &'static str> {
-    if text.is_empty() { Err("it must not be empty") } else { Ok(text.replace("\\t", "\t")) }
+    if text.is_empty() { Err("the separator must not be empty") } else { Ok(text.replace("\\t", "\t")) }
 }
 
 fn output_file() -> io::Result<File> {

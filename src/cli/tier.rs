@@ -25,17 +25,15 @@ pub(super) struct TierArgs {
 
 #[derive(Subcommand)]
 enum TierVerb {
-    /// Rebuild the manifest of the tier from the objects in the bucket.
+    /// Rebuild the tiered storage manifest from the objects in the bucket.
     ///
-    /// Use it when `ottla status` reports that objects or offsets are missing although the bucket still has the
-    /// records, for example after all restore points were lost. The cluster reads the table at the end of every object
-    /// and changes none. Until that is done, tiered topics accept no records and serve only those on local disks. The
-    /// rebuild continues if this command is interrupted.
+    /// Use this when `ottla status` reports missing objects or offsets although the bucket still has the records, for
+    /// example after all restore points were lost. The cluster reads the index at the end of every object, and modifies
+    /// no objects. Until the rebuild completes, tiered topics reject writes and serve only the records on local disks.
+    /// The rebuild continues if this command is interrupted.
     ///
     /// Requires Alter on the cluster.
-    #[command(
-        after_help = "Exit codes: 0 nothing is missing, 1 offsets are missing or it failed, 2 invalid command line."
-    )]
+    #[command(after_help = "Exit codes: 0 nothing is missing, 1 missing offsets or failure, 2 invalid command line.")]
     Rebuild {
         /// Do not ask for confirmation
         #[arg(long, short = 'y')]
@@ -51,7 +49,7 @@ impl TierArgs {
         let TierVerb::Rebuild { yes, client: connection } = self.verb;
         run_command(async |env| {
             let (client, cluster) = (connection.connect(&env).await?, connection.cluster_name());
-            confirm(&format!("Rebuild the manifest of {cluster}? Tiered topics accept no records meanwhile."), yes)?;
+            confirm(&format!("Rebuild the manifest of {cluster}? Tiered topics reject writes meanwhile."), yes)?;
             // One broker answers throughout, because another may not have heard of the start yet.
             let brokers = client.metadata(Some(&[])).await?.brokers;
             let node =
@@ -66,8 +64,9 @@ impl TierArgs {
             if progress.missing_ranges > 0 {
                 let ranges = counted(progress.missing_ranges, "range");
                 return Err(format!(
-                    "the manifest was rebuilt, but no object holds {ranges} of offsets. The log of the broker that \
-                     maintains the tier names them. Restore the objects, or delete the records up to there"
+                    "the manifest was rebuilt, but the bucket is missing {ranges} of offsets. See the maintenance \
+                     broker's log for details. Restore the objects, or delete the records up to the end of the missing \
+                     offsets"
                 ));
             }
             print_line("The manifest was rebuilt. No offsets are missing.");

@@ -19,7 +19,7 @@ pub(super) fn print_tier(tier: &TierOverview, topic: Option<&str>) {
     }
     match topic {
         Some(topic) if tier.topics.is_empty() => {
-            print_line(format_args!("\nNo leader of {} uses the tier or encrypts.", printable(topic)));
+            print_line(format_args!("\nNo leader of {} uses tiered storage or encryption.", printable(topic)));
         }
         _ => print_topics(tier, topic.is_some()),
     }
@@ -33,7 +33,7 @@ pub(super) fn print_tier(tier: &TierOverview, topic: Option<&str>) {
         print_table(&["PARTITION", "START", "LOCAL START", "TIER END", "LOCAL", "IN TIER", "TO UPLOAD", "LAG"], rows);
     }
     for silent in tier.silent.iter().filter(|_| !tier.is_empty()) {
-        print_line(format_args!("The partitions that node {} leads are missing from these sums.", silent.node));
+        print_line(format_args!("These totals exclude the partitions led by node {}.", silent.node));
     }
 }
 
@@ -44,7 +44,7 @@ fn print_bucket(bucket: &BucketFacts) {
         Some(ms) => format!("the restore point is {} old", time_span(ms)),
         None => "no restore point is known yet".into(),
     };
-    print_line(format_args!("\nTier {place}: {bytes} in {objects}, {dead} of it dead; {restore_point}"));
+    print_line(format_args!("\nTier {place}: {bytes} in {objects}, {dead} of it reclaimable; {restore_point}"));
 }
 
 fn print_topics(tier: &TierOverview, with_internal: bool) {
@@ -67,7 +67,7 @@ fn print_topics(tier: &TierOverview, with_internal: bool) {
     print_line("");
     print_table(&["TOPIC", "ENCRYPTED", "TIER", "LOCAL", "IN TIER", "TO UPLOAD", "LAG"], rows);
     if topics.len() > TOPICS_MAX {
-        print_line(format_args!("And {}: --json has all.", counted(topics.len() - TOPICS_MAX, "smaller topic")));
+        print_line(format_args!("And {}; use --json to see all.", counted(topics.len() - TOPICS_MAX, "smaller topic")));
     }
 }
 

@@ -17,39 +17,41 @@ use ottla_client::{ClientError, KafkaClient, PartitionName, TopicDescription, To
 
 #[derive(Subcommand)]
 pub(super) enum TopicVerb {
-    /// Print the topics with their partitions, health and size.
+    /// List topics with their partition count, health and size.
     List {
-        /// Also the topics whose names begin with an underscore.
+        /// Include topics whose names start with an underscore.
         #[arg(long)]
         internal: bool,
     },
     /// Create a topic.
     Create {
+        /// The topic name.
         name: String,
 
-        /// How many partitions it is to have [default: the broker's num.partitions]
+        /// The number of partitions [default: the broker's num.partitions]
         #[arg(long, short = 'p', value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
         partitions: Option<i32>,
 
-        /// How many replicas each partition is to have [default: the broker's default.replication.factor]
+        /// The number of replicas per partition [default: the broker's default.replication.factor]
         #[arg(long, short = 'r', value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
         replication_factor: Option<i16>,
 
-        /// A setting; may be given often.
+        /// A topic setting; can be repeated.
         #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = key_and_value)]
         settings: Vec<(String, String)>,
 
-        /// A topic that exists already is no error, and stays as it is.
+        /// Succeed without changes if the topic already exists.
         #[arg(long)]
         if_not_exists: bool,
     },
-    /// Print the partitions of a topic. `ottla configs --topic NAME` prints its settings.
+    /// Show a topic's partitions. For its settings, use `ottla configs --topic NAME`.
     Describe { name: String },
-    /// Delete a topic with all its records.
+    /// Delete a topic and all its records.
     Delete {
+        /// The topic name.
         name: String,
 
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long, short = 'y')]
         yes: bool,
     },
@@ -68,7 +70,7 @@ impl TopicVerb {
                 let (sentence, is_created) = match client.create_topic(&plan).await {
                     Ok(()) => (format!("Created topic {name}."), true),
                     Err(error) if *if_not_exists && error.code() == ErrorCode::TopicAlreadyExists => {
-                        (format!("Topic {name} exists already."), false)
+                        (format!("Topic {name} already exists."), false)
                     }
                     Err(error) => return Err(error.into()),
                 };
@@ -77,7 +79,7 @@ impl TopicVerb {
             TopicVerb::Delete { name, yes } => {
                 let partitions = counted(find(&client, name).await?.partitions.len(), "partition");
                 let cluster = cluster.cluster_name();
-                confirm(&format!("Delete topic {name}, with the records of {partitions}, from {cluster}?"), *yes)?;
+                confirm(&format!("Delete topic {name} ({partitions}) and all its records from {cluster}?"), *yes)?;
                 client.delete_topics(std::slice::from_ref(name)).await?;
                 report(format!("Deleted topic {name}."), json!({"topic": name, "deleted": true}));
             }
@@ -105,7 +107,7 @@ async fn list(client: &KafkaClient, with_internal: bool, json: bool) -> Result<(
         });
         print_json(&topics.collect::<Vec<_>>());
     } else if topics.is_empty() {
-        print_error("There are no topics. Create one with: ottla topics create NAME");
+        print_error("No topics found. Create one with: ottla topics create NAME");
     } else {
         let rows = topics.iter().map(|topic| {
             let (partitions, replicas) = (topic.partitions.len().to_string(), topic.replication_factor().to_string());
@@ -160,7 +162,7 @@ async fn listed_offsets(client: &KafkaClient, topic: &TopicDescription) -> BTree
 /// Facts that the output can do without.
 fn optional<T>(facts: Result<T, ClientError>) -> Option<T> {
     if let Some(error) = facts.as_ref().err().filter(|error| !error.lacks_facts()) {
-        print_error(&format!("ottla: warning: sizes are missing: {error}"));
+        print_error(&format!("ottla: warning: cannot get sizes: {error}"));
     }
     facts.ok()
 }

@@ -14,15 +14,17 @@ use ottla_tools::kafka_tools::{DescribeFilter, Entry, api_versions};
 
 /// List, create, describe and delete topics.
 ///
-/// Without a command it lists them. With the flags of kafka-topics.sh in place of a command it prints what that tool
-/// prints, and waits up to a minute for a broker that does not answer yet. Exit code: 0 done, 1 refused.
+/// Without a subcommand, the topics are listed. The flags of kafka-topics.sh are accepted in place of a subcommand.
+/// With them, the output matches that tool's, and the command waits up to a minute for a broker to respond.
+///
+/// Exit codes: 0 success, 1 failure.
 #[derive(Args)]
 #[command(infer_long_args = true, after_help = EXAMPLES)]
 pub(super) struct TopicsArgs {
     #[command(subcommand)]
     verb: Option<TopicVerb>,
 
-    /// Print JSON.
+    /// Print the output as JSON.
     #[arg(long, global = true)]
     json: bool,
 
@@ -41,60 +43,60 @@ Examples:
   ottla topics --bootstrap-server kafka:9092 --create --if-not-exists --topic orders --partitions 3";
 
 #[derive(Args, Default, PartialEq)]
-#[command(next_help_heading = "As kafka-topics.sh")]
+#[command(next_help_heading = "kafka-topics.sh options")]
 struct KafkaTopicFlags {
     #[command(flatten)]
     action: TopicAction,
 
-    /// The topic; but for --create also a pattern, or several names with commas between them.
+    /// The topic name. Except with --create, this can also be a regular expression or a comma-separated list.
     #[arg(long)]
     topic: Option<String>,
 
-    /// How many partitions it is to have.
+    /// The number of partitions.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
     partitions: Option<i32>,
 
-    /// How many replicas each partition is to have.
+    /// The number of replicas per partition.
     #[arg(long, value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
     replication_factor: Option<i16>,
 
-    /// The brokers of each partition: 1:2,2:3 are two partitions with two replicas each.
+    /// A manual replica assignment. For example, 1:2,2:3 is two partitions with two replicas each.
     #[arg(long, value_name = "ID:ID,...", conflicts_with = "replication_factor")]
     replica_assignment: Option<String>,
 
-    /// A setting of a new topic; may be given often.
+    /// A setting for the new topic; can be repeated.
     #[arg(long = "config", value_name = "KEY=VALUE")]
     settings: Vec<String>,
 
-    /// Create: a topic that exists already is no error.
+    /// With --create: succeed if the topic already exists.
     #[arg(long)]
     if_not_exists: bool,
 
-    /// Alter, delete, describe: a topic that does not exist is no error.
+    /// With --alter, --delete or --describe: succeed if the topic does not exist.
     #[arg(long)]
     if_exists: bool,
 
-    /// List, describe: leave internal topics out.
+    /// With --list or --describe: exclude internal topics.
     #[arg(long)]
     exclude_internal: bool,
 
-    /// Describe: only partitions with replicas that are not in sync.
+    /// With --describe: show only under-replicated partitions.
     #[arg(long)]
     under_replicated_partitions: bool,
 
-    /// Describe: only partitions without a leader.
+    /// With --describe: show only partitions without a leader.
     #[arg(long)]
     unavailable_partitions: bool,
 
-    /// Describe: only partitions with fewer in-sync replicas than min.insync.replicas.
+    /// With --describe: show only partitions with fewer in-sync replicas than min.insync.replicas.
     #[arg(long)]
     under_min_isr_partitions: bool,
 
-    /// Describe: only partitions with just min.insync.replicas.
+    /// With --describe: show only partitions with exactly min.insync.replicas in-sync replicas.
     #[arg(long)]
     at_min_isr_partitions: bool,
 
-    /// Describe: only topics with settings of their own.
+    /// With --describe: show only topics that override settings.
     #[arg(long)]
     topics_with_overrides: bool,
 }
@@ -102,19 +104,19 @@ struct KafkaTopicFlags {
 #[derive(Args, Default, PartialEq)]
 #[group(multiple = false)]
 struct TopicAction {
-    /// Print the names of topics.
+    /// List topic names.
     #[arg(long)]
     list: bool,
     /// Create a topic.
     #[arg(long, requires = "topic")]
     create: bool,
-    /// Print topics with their partitions.
+    /// Describe topics and their partitions.
     #[arg(long)]
     describe: bool,
-    /// Add partitions.
+    /// Increase the number of partitions.
     #[arg(long, requires = "topic", requires = "partitions")]
     alter: bool,
-    /// Delete topics, without asking.
+    /// Delete topics without asking for confirmation.
     #[arg(long, requires = "topic")]
     delete: bool,
 }
@@ -125,9 +127,9 @@ impl TopicsArgs {
             let verb = self.verb.as_ref().unwrap_or(&TopicVerb::List { internal: false });
             run_command(async |env| verb.run(&env, &self.client, self.json).await)
         } else if self.verb.is_some() || self.json {
-            refuse("the flags of kafka-topics.sh go with neither a command nor --json: see ottla topics --help", 1)
+            refuse("kafka-topics.sh flags cannot be used with a subcommand or --json; see `ottla topics --help`", 1)
         } else if self.flags.action == TopicAction::default() {
-            refuse("give one of --list, --create, --describe, --alter and --delete", 1)
+            refuse("specify one of --list, --create, --describe, --alter or --delete", 1)
         } else {
             self.flags.run(&self.client)
         }
@@ -212,9 +214,9 @@ impl KafkaTopicFlags {
     }
 }
 
-/// Print which APIs every broker serves, as kafka-broker-api-versions.sh does.
+/// Print each broker's supported API versions, like kafka-broker-api-versions.sh.
 ///
-/// Exit code: 0 a broker answers, 1 none.
+/// Exit codes: 0 a broker responded, 1 no broker responded.
 #[derive(Args)]
 #[command(infer_long_args = true)]
 pub(super) struct ApiVersionsArgs {
@@ -228,7 +230,7 @@ impl ApiVersionsArgs {
     }
 }
 
-/// Print the id of the cluster, as kafka-cluster.sh cluster-id does.
+/// Print the cluster ID, like kafka-cluster.sh cluster-id.
 #[derive(Args)]
 #[command(infer_long_args = true)]
 pub(super) struct ClusterIdArgs {

@@ -12,10 +12,10 @@ use ottla_base::phrases::{counted, grouped, printable, time_span};
 use ottla_client::facts::{OpenTransactions, UnendedTransaction};
 use ottla_client::{ClientError, KafkaClient};
 
-/// Show open transactions and the groups that wait for them; abort one that hangs.
+/// List open transactions and the groups they block, or abort a hanging one.
 ///
-/// Consumers with isolation.level=read_committed wait at the first offset of an open transaction. One that no
-/// coordinator knows hangs: it never ends by itself.
+/// Consumers with isolation.level=read_committed cannot read past the first offset of an open transaction. A hanging
+/// transaction is one that no coordinator knows about, so it never completes or times out.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -26,11 +26,11 @@ pub(super) struct TransactionsArgs {
     #[command(subcommand)]
     action: Option<TransactionsAction>,
 
-    /// List only those in this topic; may be repeated
+    /// List only transactions in this topic; can be repeated
     #[arg(long, global = true)]
     topic: Vec<String>,
 
-    /// Print one line of JSON
+    /// Print the output as one line of JSON
     #[arg(long, global = true)]
     json: bool,
 
@@ -40,15 +40,15 @@ pub(super) struct TransactionsArgs {
 
 #[derive(Subcommand)]
 enum TransactionsAction {
-    /// List them, the hanging and the oldest first (the default). Needs Read on their topics.
+    /// List open transactions, hanging and oldest first (the default). Requires Read on their topics.
     List,
-    /// Abort a hanging transaction in all its partitions. Needs Alter on the cluster.
+    /// Abort a hanging transaction in all its partitions. Requires Alter on the cluster.
     Abort {
-        /// The producer of the transaction, as the list shows it
+        /// The transaction's producer ID, as shown in the list
         #[arg(long, value_name = "ID")]
         producer_id: ProducerId,
 
-        /// Do not ask
+        /// Do not ask for confirmation
         #[arg(long)]
         yes: bool,
     },
@@ -58,7 +58,9 @@ impl TransactionsArgs {
     pub(super) fn run(self) -> ExitCode {
         run_command(async |env| match self.action {
             None | Some(TransactionsAction::List) => self.list(&self.client.connect(&env).await?).await,
-            Some(_) if !self.topic.is_empty() => Err("--topic: a transaction is aborted in all its topics".into()),
+            Some(_) if !self.topic.is_empty() => {
+                Err("abort does not accept --topic: a transaction is aborted in all its topics".into())
+            }
             Some(TransactionsAction::Abort { producer_id, yes }) => {
                 self.abort(&self.client.connect(&env).await?, producer_id, yes).await
             }
@@ -68,7 +70,7 @@ impl TransactionsArgs {
     async fn list(&self, client: &KafkaClient) -> Result<(), String> {
         let topics: Vec<&str> = self.topic.iter().map(String::as_str).collect();
         for topic in &topics {
-            client.topic(topic).await?.ok_or_else(|| format!("--topic {topic}: there is no such topic"))?;
+            client.topic(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
         }
         let found = client.open_transactions(Some(&topics[..]).filter(|topics| !topics.is_empty())).await;
         let found = found.map_err(explained)?;
@@ -92,13 +94,13 @@ impl TransactionsArgs {
                 vec![write.topic.clone(), write.partition.to_string(), first, end, time_span(write.idle_ms) + " ago"]
             });
             print_table(&["TOPIC", "PARTITION", "FIRST OFFSET", "END", "LAST WRITE"], rows);
-            print_line("\nAfter an abort, read_committed consumers go on, and never get its records.");
+            print_line("\nAfter the abort, read_committed consumers resume and skip the transaction's records.");
         }
         confirm(&format!("Abort the transaction of producer {producer_id} on {}?", self.client.cluster_name()), yes)?;
         let aborted = client.abort_hanging(producer_id).await?;
         match self.json {
             true => print_json(&aborted),
-            false => print_line(format_args!("Aborted it in {}.", counted(aborted.len(), "partition"))),
+            false => print_line(format_args!("Aborted the transaction in {}.", counted(aborted.len(), "partition"))),
         }
         Ok(())
     }
@@ -106,7 +108,9 @@ impl TransactionsArgs {
 
 fn explained(error: ClientError) -> String {
     match error.lacks_facts() {
-        true => "these brokers keep no facts about transactions; with Apache Kafka use kafka-transactions.sh".into(),
+        true => {
+            "these brokers lack Ottla's transaction diagnostics; for Apache Kafka, use kafka-transactions.sh".into()
+        }
         false => error.into(),
     }
 }
@@ -126,10 +130,13 @@ fn print_transactions(found: &OpenTransactions) {
     let headings = ["TRANSACTIONAL ID", "PRODUCER", "STATE", "OPEN FOR", "TIMEOUT", "HELD", "PARTITIONS", "WAITING"];
     print_table(&headings, found.transactions.iter().map(row));
     if found.left_out > 0 {
-        print_error(&format!("ottla: warning: {} had no room in the list", counted(found.left_out, "partition")));
+        print_error(&format!(
+            "ottla: warning: the list is truncated: {} omitted",
+            counted(found.left_out, "partition")
+        ));
     }
     if found.groups_incomplete {
-        print_error("ottla: warning: not every group was looked at, so more may wait");
+        print_error("ottla: warning: not all groups were checked, so more may be blocked");
     }
 }
 

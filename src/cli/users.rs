@@ -16,14 +16,15 @@ use ottla_client::KafkaClient;
 use ottla_security::Secret;
 use ottla_tools::access::{AclRecord, UserOverview, UserRights, delete_user, list_users, set_password};
 
-/// Create users, set their passwords, and show what they may do.
+/// Manage SCRAM users and passwords, and show any user's permissions.
 ///
-/// The passwords are for listeners with SCRAM-SHA-256 or SCRAM-SHA-512. Users of PLAIN, of certificates and of tokens
-/// are listed once they have a role or an ACL. Listing needs Describe on the cluster, and a change needs Alter.
+/// Passwords apply to listeners that use SCRAM-SHA-256 or SCRAM-SHA-512. Users who authenticate with PLAIN,
+/// certificates or tokens are listed once they have a role or an ACL. Listing requires Describe on the cluster, and
+/// changes require Alter.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
-  ottla users create alice                       # asks for the password
+  ottla users create alice                       # prompts for the password
   ottla users set billing --password-file /run/secrets/billing
   printenv BILLING_PASSWORD | ottla users set billing
   ottla users describe alice")]
@@ -31,7 +32,7 @@ pub(super) struct UsersArgs {
     #[command(subcommand)]
     action: Option<UsersAction>,
 
-    /// Print JSON.
+    /// Print the output as JSON.
     #[arg(long, global = true)]
     json: bool,
 
@@ -43,21 +44,22 @@ pub(super) struct UsersArgs {
 enum UsersAction {
     /// List the users with their roles (the default).
     List,
-    /// Show the roles of a user, and every ACL that applies to it.
+    /// Show a user's roles and all ACLs that apply to the user.
     Describe { user: String },
-    /// Create a user. The password is asked for, or read from standard input.
+    /// Create a user. Prompts for the password, or reads it from standard input.
     Create(UserPasswordArgs),
-    /// Change the password of a user, or create the user.
+    /// Change a user's password, creating the user if necessary.
     Set(UserPasswordArgs),
-    /// Delete the password of a user. Its open connections stay until they log in again.
+    /// Delete a user's SCRAM credentials. Existing connections stay open until they reauthenticate.
     Delete {
+        /// The user name.
         user: String,
 
-        /// Remove its ACLs and roles too. Else a new user of this name gets them.
+        /// Also remove the user's ACLs and roles. Otherwise, a new user with the same name inherits them.
         #[arg(long)]
         with_acls: bool,
 
-        /// Do not ask.
+        /// Do not ask for confirmation.
         #[arg(long, short)]
         yes: bool,
     },
@@ -65,13 +67,14 @@ enum UsersAction {
 
 #[derive(Args)]
 struct UserPasswordArgs {
+    /// The user name.
     user: String,
 
-    /// The file whose only line is the password.
+    /// Read the password from this single-line file.
     #[arg(long, value_name = "FILE")]
     password_file: Option<PathBuf>,
 
-    /// The password itself. Other users of this machine can see it in the list of processes.
+    /// The password. It is visible to other users of this machine in the process list.
     #[arg(long, conflicts_with = "password_file", allow_hyphen_values = true)]
     password: Option<String>,
 }
@@ -102,7 +105,7 @@ impl UsersArgs {
         let user = printable(&given.user);
         match is_new {
             _ if self.json => print_json(&json!({ "name": given.user, "created": is_new })),
-            true => print_line(format_args!("Created the user {user}.")),
+            true => print_line(format_args!("Created user {user}.")),
             false => print_line(format_args!("Changed the password of {user}.")),
         }
         Ok(())
@@ -112,15 +115,16 @@ impl UsersArgs {
         let bequest = UserRights::read(client, name).await?.bequest;
         let (removed, kept) = if with_acls { (bequest, Vec::new()) } else { (Vec::new(), bequest) };
         let also = if removed.is_empty() { String::new() } else { format!(" and {}", counted(removed.len(), "ACL")) };
-        confirm(&format!("Delete the user {name}{also} from {}?", self.client.cluster_name()), yes)?;
+        confirm(&format!("Delete user {name}{also} from {}?", self.client.cluster_name()), yes)?;
         delete_user(client, name, &removed).await?;
         match self.json {
             true => print_json(&json!({ "name": name, "removed_acls": removed.len(), "kept_acls": kept.len() })),
-            false => print_line(format_args!("Deleted the user {}{also}.", printable(name))),
+            false => print_line(format_args!("Deleted user {}{also}.", printable(name))),
         }
         if !kept.is_empty() {
             print_error(
-                "ottla: warning: its ACLs and roles stay, for any user of this name. --with-acls removes them.",
+                "ottla: warning: ACLs and roles were kept, and apply to any user with this name. --with-acls removes \
+                 them.",
             );
         }
         Ok(())
@@ -130,12 +134,12 @@ impl UsersArgs {
         if self.json {
             print_json(&users);
         } else if users.is_empty() {
-            print_error("There are no users. `ottla users create NAME` creates one.");
+            print_error("No users found. Create one with: ottla users create NAME");
         } else {
             let row = |user: &UserOverview| {
                 vec![user.name.clone(), listed(&user.mechanisms), user.own_acls.to_string(), listed(&user.roles)]
             };
-            print_table(&["USER", "PASSWORD FOR", "OWN ACLS", "ROLES"], users.iter().map(row));
+            print_table(&["USER", "MECHANISMS", "DIRECT ACLS", "ROLES"], users.iter().map(row));
         }
     }
 
@@ -147,14 +151,14 @@ impl UsersArgs {
             }));
         }
         print_line(format_args!("User:          {}", printable(&user.name)));
-        print_line(format_args!("Password for:  {}", listed(&user.mechanisms)));
+        print_line(format_args!("Mechanisms:    {}", listed(&user.mechanisms)));
         print_line(format_args!("Roles:         {}\n", printable(&listed(&user.roles))));
         if !has_authorizer {
-            print_line("The cluster has no authorizer, so every client may do everything.");
+            print_line("The cluster has no authorizer, so all clients have full access.");
         } else if *is_super_user {
-            print_line("super.users names this user, so it may do everything.");
+            print_line("This user is listed in super.users and has full access.");
         } else if acls.is_empty() {
-            print_line("No ACL applies to this user, unless its token names a group that has some.");
+            print_line("No ACLs apply to this user, except through any groups in the user's token.");
         } else {
             print_acls(acls, false);
         }

@@ -13,37 +13,39 @@ use super::proof::ProofRequest;
 use super::{print_line, refuse};
 use ottla_offline::Report;
 
-/// Check every byte of data directories that no broker is running on.
+/// Check a stopped node's data directories, or a backup, for corruption.
 ///
-/// Checked are: every group of the value log, every table, log and manifest of RocksDB, every row, batch and record,
-/// the order of offsets and leader epochs, the metadata log, and the identity file. Nothing is written.
+/// Checks every byte: the value log, RocksDB's tables, logs and manifests, every row, batch and record, the order of
+/// offsets and leader epochs, the metadata log, and the identity file. Nothing is modified. Findings marked as notes
+/// are normal after a crash, and are cleaned up at the next startup.
 ///
-/// Exit code: 0 all is as it was written (notes are what a crash leaves behind, the next start tidies up), 1 damage was
-/// found, 2 it could not be checked, for example because a broker is running.
+/// Exit codes: 0 no damage was found, 1 damage was found, 2 the check could not run, for example because a broker is
+/// running.
 #[derive(Args)]
 pub(super) struct Verify {
-    /// The data directories of one node (all that log.dirs names), or a backup.
+    /// All data directories (log.dirs) of one node, or a backup.
     #[arg(required_unless_present = "receipt", value_name = "DATA_DIR")]
     directories: Vec<PathBuf>,
 
-    /// Prove an erasure instead: search the directories, with their dead bytes, and every object of the tier that
-    /// --config names for the records that this receipt of `ottla erase` calls erased. Other topics that have
-    /// had the same name are searched too. Exit code 1: some can be read; 2: nothing of the topic was found.
+    /// Verify an erasure instead, using this receipt from `ottla erase`. Searches for the erased records in the
+    /// directories, including deleted data that is still on disk, and in every object in the tiered storage that
+    /// --config specifies. Other topics that had the same name are also searched. Exits with code 1 if an erased record
+    /// is readable, or 2 if no data of the topic was found.
     #[arg(long, value_name = "FILE", conflicts_with = "without_keys")]
     receipt: Option<PathBuf>,
 
-    /// With --receipt: accept a bucket that keeps old versions of objects, and check only the current ones.
+    /// With --receipt: accept a versioned bucket, and check only the current object versions.
     #[arg(long, requires = "receipt")]
     ignore_object_versions: bool,
 
-    /// Print one JSON object per finding, and one with the counts at the end.
+    /// Print one JSON object per finding, followed by one with the totals.
     #[arg(long)]
     json: bool,
 
     #[command(flatten)]
     rings: KeyRingArgs,
 
-    /// For encrypted data: use no key, and check only its checksums.
+    /// Verify only the checksums of encrypted data, without decrypting it.
     #[arg(long, conflicts_with = "rings")]
     without_keys: bool,
 }

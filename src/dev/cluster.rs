@@ -95,8 +95,8 @@ impl DevCluster {
     pub(crate) fn node(&self, id: i32) -> Result<BrokerId, OrderRefusal> {
         match usize::try_from(id) {
             Ok(number) if (1..=self.size).contains(&number) => Ok(BrokerId(id)),
-            _ if self.size == 1 => Err(OrderRefusal::Invalid(format!("node {id}: the only node is 1"))),
-            _ => Err(OrderRefusal::Invalid(format!("node {id}: the nodes are 1 to {}", self.size))),
+            _ if self.size == 1 => Err(OrderRefusal::Invalid(format!("node {id} does not exist: the only node is 1"))),
+            _ => Err(OrderRefusal::Invalid(format!("node {id} does not exist: the nodes are 1 to {}", self.size))),
         }
     }
 
@@ -118,9 +118,11 @@ impl DevCluster {
         };
         let asked =
             controller.metadata.create_topics(topics.iter().map(new).collect(), false, MutationQuota::default());
-        let created = self.env.timeout(TIMEOUT, asked).await.ok_or("the topics were not created in time")?;
-        for (wish, created) in topics.iter().zip(created.map_err(|refused| format!("the topics: {refused}"))?) {
-            created.map_err(|refused| format!("the topic {}: {refused}", wish.name))?;
+        let created = self.env.timeout(TIMEOUT, asked).await.ok_or("timed out creating the topics")?;
+        for (wish, created) in
+            topics.iter().zip(created.map_err(|refused| format!("cannot create the topics: {refused}"))?)
+        {
+            created.map_err(|refused| format!("cannot create topic {}: {refused}", wish.name))?;
         }
         // Else the first consumer waits for it. If the user's settings do not allow it, the log says so.
         let _ = controller.topics.ensure_internal_topic(internal_topics::CONSUMER_OFFSETS).await;
@@ -210,13 +212,13 @@ impl DevNodes {
         to: Option<BrokerId>,
     ) -> Result<BrokerId, OrderRefusal> {
         if !self.has_majority() {
-            return Err(OrderRefusal::Invalid("no leader can move while most nodes are stopped".into()));
+            return Err(OrderRefusal::Invalid("cannot move a leader unless a majority of nodes is running".into()));
         }
         let controller = self.controller().await?;
         let (metadata, name) = (&controller.metadata, format!("{topic}-{index}"));
         let registered = |image: &ClusterImage| image.topics.by_name(topic)?.partition(index).cloned();
         let partition = registered(&metadata.image());
-        let partition = partition.ok_or_else(|| OrderRefusal::Invalid(format!("there is no partition {name}")))?;
+        let partition = partition.ok_or_else(|| OrderRefusal::Invalid(format!("partition {name} does not exist")))?;
         let leader = next_leader(&partition, to).map_err(|why| OrderRefusal::Invalid(format!("{name}: {why}")))?;
         let others = partition.replicas.iter().copied().filter(|id| *id != leader);
         let target = Some(std::iter::once(leader).chain(others).collect());
@@ -228,7 +230,7 @@ impl DevNodes {
         let moved = self.env.timeout(TIMEOUT, moved).await.ok_or_else(|| late(&format!("{name} has moved")))?;
         moved.map_err(|refused| OrderRefusal::Failed(format!("{name}: {refused}")))?;
         if registered(&metadata.image()).and_then(|partition| partition.leader) != Some(leader) {
-            return Err(OrderRefusal::Failed(format!("{name}: the controller has not elected node {leader}")));
+            return Err(OrderRefusal::Failed(format!("{name}: the controller did not elect node {leader}")));
         }
         self.catch_up_with(&controller).await.map(|()| leader)
     }
@@ -294,7 +296,7 @@ impl DevNode {
 }
 
 fn late(what: &str) -> OrderRefusal {
-    OrderRefusal::Failed(format!("gave up after {} s of waiting until {what}", TIMEOUT.as_secs()))
+    OrderRefusal::Failed(format!("timed out after {} s waiting until {what}", TIMEOUT.as_secs()))
 }
 
 /// True if `nodes` are unfenced, and in the ISR of each of their partitions that has a leader.
@@ -312,8 +314,8 @@ fn next_leader(partition: &PartitionRegistration, wanted: Option<BrokerId>) -> R
     let listed = || partition.isr.iter().map(BrokerId::to_string).collect::<Vec<_>>().join(", ");
     match wanted {
         Some(id) if in_sync.contains(&id) => Ok(id),
-        Some(id) => Err(format!("node {id} is not among its in-sync replicas ({})", listed())),
-        None if partition.replicas.len() == 1 => Err("it has one replica; start with --nodes 3".into()),
+        Some(id) => Err(format!("node {id} is not among the in-sync replicas ({})", listed())),
+        None if partition.replicas.len() == 1 => Err("the partition has only one replica; start with --nodes 3".into()),
         None => {
             let other = in_sync.into_iter().find(|id| Some(*id) != partition.leader);
             other.ok_or_else(|| "no other replica is in sync".into())

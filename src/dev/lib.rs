@@ -83,7 +83,7 @@ async fn start(
     ready: impl FnOnce(&DevAddresses) -> Result<(), String>,
 ) -> Result<(), String> {
     let listener = env.net().bind(HOST, plan.faults_port).await;
-    let listener = listener.map_err(|failure| format!("the port for faults: cannot bind {failure}"))?;
+    let listener = listener.map_err(|failure| format!("fault injection listener: cannot bind {failure}"))?;
     cluster.found(&plan.topics).await?;
     env.spawn(routes::serve(env, listener, cluster));
     ready(&plan.addresses)?;

@@ -98,7 +98,7 @@ impl NodeRun {
     pub(crate) fn failure(&self) -> Option<String> {
         match &*self.phase.borrow() {
             RunPhase::Ended(why) => why.clone(),
-            _ => self.phase.has_changed().is_err().then(|| "it has panicked".to_owned()),
+            _ => self.phase.has_changed().is_err().then(|| "the node panicked".to_owned()),
         }
     }
 

@@ -71,7 +71,7 @@ pub(crate) struct ShownFault {
 /// An empty body is an object without fields.
 pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, OrderRefusal> {
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
-    serde_json::from_slice(body).map_err(|wrong| OrderRefusal::Invalid(format!("the body: {wrong}")))
+    serde_json::from_slice(body).map_err(|wrong| OrderRefusal::Invalid(format!("invalid request body: {wrong}")))
 }
 
 impl RequestOrder {
@@ -95,9 +95,9 @@ impl RequestOrder {
             }
             ("delay", None, Some(ms), None) => Ok(FaultEffect::Delay(Duration::from_millis(ms.into()))),
             ("drop", None, None, None) => Ok(FaultEffect::Drop),
-            ("error", ..) => Err("an error needs the field `error`, and takes no `ms`".into()),
-            ("delay", ..) => Err("a delay needs the field `ms`, and takes no `error` or `topic`".into()),
-            _ => Err("a drop takes no `error`, `ms` or `topic`".into()),
+            ("error", ..) => Err("an error fault requires `error` and does not accept `ms`".into()),
+            ("delay", ..) => Err("a delay fault requires `ms` and does not accept `error` or `topic`".into()),
+            _ => Err("a drop fault does not accept `error`, `ms` or `topic`".into()),
         }
     }
 }
@@ -122,13 +122,14 @@ fn once() -> Option<u32> {
 fn api_key(given: &str) -> Result<i16, String> {
     let of_clients = APIS.iter().filter(|api| api.scope.covers(false) && !LOGIN_APIS.contains(&api.name));
     let found = look_up(given, of_clients.map(|api| (api.name, api.key)));
-    found.map_err(|nearest| format!("api: {given:?} is no API that faults apply to; the nearest is {nearest}"))
+    found
+        .map_err(|nearest| format!("api: {given:?} is not an API that supports faults; the closest match is {nearest}"))
 }
 
 fn error_code(given: &str) -> Result<ErrorCode, String> {
     let errors = ErrorCode::ALL.iter().filter(|code| code.is_error());
     let found = look_up(given, errors.map(|code| (code.name(), code.code()))).map(ErrorCode::from_code);
-    found.map_err(|nearest| format!("error: {given:?} is no error of Kafka's protocol; the nearest is {nearest}"))
+    found.map_err(|nearest| format!("error: {given:?} is not a Kafka protocol error; the closest match is {nearest}"))
 }
 
 /// The number of a row, by that number or by its name in any case, with or without `_` and `-`; else the nearest name.
@@ -155,8 +156,8 @@ mod tests {
 
     #[test]
     fn a_wrong_name_is_refused_with_the_nearest() {
-        assert!(api_key("Prodce").unwrap_err().ends_with("the nearest is Produce"));
-        assert!(error_code("REQUEST_TIMEOUT").unwrap_err().ends_with("the nearest is REQUEST_TIMED_OUT"));
+        assert!(api_key("Prodce").unwrap_err().ends_with("the closest match is Produce"));
+        assert!(error_code("REQUEST_TIMEOUT").unwrap_err().ends_with("the closest match is REQUEST_TIMED_OUT"));
         assert!(["NONE", "0", "9999"].iter().all(|name| error_code(name).is_err()));
         assert!(["SaslHandshake", "BrokerHeartbeat"].iter().all(|name| api_key(name).is_err()));
     }

@@ -95,7 +95,7 @@ impl FromStr for TopicWish {
 
     fn from_str(text: &str) -> Result<TopicWish, String> {
         let (name, count) = text.split_once(':').map_or((text, None), |(name, count)| (name, Some(count.trim())));
-        check_topic_name(name.trim()).map_err(|why| format!("the name of a topic: {why}"))?;
+        check_topic_name(name.trim()).map_err(|why| format!("invalid topic name: {why}"))?;
         let parse =
             |count: &str| count.parse().ok().filter(|count| *count > 0).ok_or("expected NAME or NAME:PARTITIONS");
         Ok(TopicWish { name: name.trim().to_owned(), partitions: count.map(parse).transpose()? })
@@ -126,10 +126,9 @@ struct DevPorts {
 
 impl DevPlan {
     pub(crate) fn of(env: &Env, options: DevOptions, directory: &Path) -> Result<DevPlan, DevFailure> {
-        let data = directory
-            .to_str()
-            .filter(|path| !path.contains(','))
-            .ok_or_else(|| DevFailure::Usage(format!("TMPDIR: {} has a comma or is not UTF-8", directory.display())))?;
+        let data = directory.to_str().filter(|path| !path.contains(',')).ok_or_else(|| {
+            DevFailure::Usage(format!("TMPDIR: {} contains a comma or is not valid UTF-8", directory.display()))
+        })?;
         let ports = DevPorts::of(&options)?;
         let mut configs = Vec::new();
         for id in 1..=usize::from(options.nodes) {
@@ -160,14 +159,17 @@ impl DevPorts {
     fn of(options: &DevOptions) -> Result<DevPorts, DevFailure> {
         let first = options.port.or((!options.free_ports).then_some(KAFKA_PORT));
         if let Some(first) = first.filter(|first| first.checked_add(options.nodes - 1).is_none()) {
-            return Err(DevFailure::Usage(format!("--port {first}: {} nodes do not fit below 65536", options.nodes)));
+            return Err(DevFailure::Usage(format!(
+                "--port {first}: the ports of {} nodes would exceed 65535",
+                options.nodes
+            )));
         }
         let mut reserved = Vec::new();
         let mut port = |fixed: Option<u16>| match fixed {
             Some(port) => Ok(port),
             None => {
-                let free =
-                    reserve_port().map_err(|failure| DevFailure::Failed(format!("no port is free: {failure}")))?;
+                let free = reserve_port()
+                    .map_err(|failure| DevFailure::Failed(format!("cannot find a free port: {failure}")))?;
                 let port = free.port();
                 reserved.push(free);
                 Ok(port)
@@ -216,8 +218,8 @@ fn config(options: &DevOptions, decided: Vec<(&'static str, String)>) -> Result<
     let refused: Vec<&str> = given().filter(is_decided).map(String::as_str).collect();
     if !refused.is_empty() {
         return Err(format!(
-            "{}: `ottla dev` chooses listeners, node ids and directories itself. Leave that out and use --port, \
-             --free-ports or TMPDIR, or start an ordinary broker with `ottla`",
+            "{}: `ottla dev` sets listeners, node IDs and directories itself. Remove these settings and use --port, \
+             --free-ports or TMPDIR, or start a regular broker with `ottla`",
             refused.join(", ")
         ));
     }

@@ -24,18 +24,18 @@ pub(crate) fn serve(env: &Env, listener: Box<dyn Listener>, cluster: &Arc<DevClu
     let (tasks, cluster) = (env.clone(), Arc::clone(cluster));
     let respond = move |request| {
         let answering = tasks.spawn(answer(Arc::clone(&cluster), request));
-        Box::pin(async move { answering.await.unwrap_or_else(|_| refusal(503, "ending")) }) as _
+        Box::pin(async move { answering.await.unwrap_or_else(|_| refusal(503, "shutting down")) }) as _
     };
     ottla_web::serve_plain(env.clone(), listener, Arc::new(respond))
 }
 
 async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebResponse {
     if !is_of_local_program(&request) {
-        return refusal(403, "faults are ordered at 127.0.0.1 or localhost, and not by a web page");
+        return refusal(403, "fault requests must be sent to 127.0.0.1 or localhost, and not from a web page");
     }
     request.body.limit(BODY_BYTES_MAX);
     let Ok(body) = request.body.whole(|_| 0).await else {
-        return refusal(400, &format!("the body is cut off, or above {BODY_BYTES_MAX} bytes"));
+        return refusal(400, &format!("the request body is truncated or larger than {BODY_BYTES_MAX} bytes"));
     };
     let order = match (request.method.as_str(), &Vec::from_iter(request.path.iter().map(String::as_str))[..]) {
         ("GET", [] | ["faults"]) => return respond(200, &state(&cluster, &*cluster.nodes().await)),
@@ -45,7 +45,7 @@ async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebRespo
     };
     match carry_out(&cluster, order, &body).await {
         Ok(Some(answer)) => respond(200, &answer),
-        Ok(None) => refusal(404, &format!("there is no such route; there are {ROUTES}")),
+        Ok(None) => refusal(404, &format!("unknown route; the routes are {ROUTES}")),
         Err(OrderRefusal::Invalid(why)) => refusal(400, &why),
         Err(OrderRefusal::Failed(why)) => refusal(503, &why),
     }
@@ -55,7 +55,7 @@ async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebRespo
 async fn carry_out(cluster: &DevCluster, order: &str, body: &[u8]) -> Result<Option<Value>, OrderRefusal> {
     if matches!(order, "error" | "delay" | "drop") {
         let added = cluster.faults().add(parse::<RequestOrder>(body)?.fault(order, cluster)?);
-        let full = || OrderRefusal::Invalid(format!("{REQUEST_FAULTS_MAX} faults wait for requests: clear them"));
+        let full = || OrderRefusal::Invalid(format!("{REQUEST_FAULTS_MAX} faults are pending: clear them first"));
         return Ok(Some(json!(ShownFault::from(added.ok_or_else(full)?))));
     }
     let node = |id: Option<i32>| id.map(|id| cluster.node(id)).transpose();

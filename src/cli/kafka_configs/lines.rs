@@ -156,7 +156,7 @@ async fn alter_quotas(client: &KafkaClient, entity: &ConfigEntity, changes: &[Co
     let limits = changes.iter().map(|change| quota_change(&owner, change)).collect::<Result<Vec<_>, _>>()?;
     let before = client.describe_quotas().await?.remove(&owner).unwrap_or_default();
     if let Some((key, _)) = limits.iter().find(|(key, limit)| limit.is_none() && !before.contains_key(*key)) {
-        return Err(format!("--delete-config {key}: it is not set for {owner}"));
+        return Err(format!("--delete-config {key}: not set for {owner}"));
     }
     Ok(client.alter_quotas(&owner, &limits).await?)
 }
@@ -173,7 +173,7 @@ fn credential_change(user: &str, ConfigChange { name, value }: &ConfigChange) ->
         None => (ITERATIONS_MIN, value.as_str()),
     };
     if iterations < ITERATIONS_MIN {
-        return Err(format!("{name}: at least {ITERATIONS_MIN} iterations are needed"));
+        return Err(format!("{name}: at least {ITERATIONS_MIN} iterations are required"));
     }
     let password = rest.strip_prefix("password=").filter(|password| !password.is_empty()).ok_or_else(wrong)?;
     Ok(UserChange::Set { user, mechanism, iterations, password: Secret(password.into()) })

@@ -16,7 +16,7 @@ use ottla_base::ids::BrokerId;
 use ottla_client::{ConfigChange, ConfigResource, QuotaKind};
 use ottla_config::parse_properties;
 
-/// What kafka-configs.sh does: describe and alter settings, quotas and SCRAM credentials.
+/// Describe and alter settings, quotas and SCRAM credentials, like kafka-configs.sh.
 #[derive(Args)]
 #[command(group = ArgGroup::new("action").required(true).args(["describe", "alter"]))]
 #[command(group = ArgGroup::new("changes").multiple(true).conflicts_with("describe"))]
@@ -26,39 +26,39 @@ Examples:
   kafka-configs --bootstrap-server kafka:9092 --alter --topic orders --add-config 'cleanup.policy=[compact,delete]'
   kafka-configs --bootstrap-server kafka:9092 --alter --user alice --add-config 'SCRAM-SHA-256=[password=secret]'")]
 pub(super) struct KafkaConfigsArgs {
-    /// Brokers to begin with.
+    /// The bootstrap servers to connect to.
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
 
-    /// Client properties: security.protocol, sasl.*, ssl.*
+    /// A client properties file: security.protocol, sasl.*, ssl.*
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 
-    /// Print what is set for entities.
+    /// List the settings of the given entities.
     #[arg(long)]
     describe: bool,
 
-    /// Describe: also what is not set for the entity itself.
+    /// With --describe: include inherited and default settings.
     #[arg(long)]
     all: bool,
 
-    /// Change one entity.
+    /// Alter the settings of one entity.
     #[arg(long, requires = "changes")]
     alter: bool,
 
-    /// Values to set. Brackets hold a value with commas: `k1=v1,k2=[a,b]`
+    /// The settings to add. Use brackets for values that contain commas: `k1=v1,k2=[a,b]`
     #[arg(long, group = "changes", value_name = "KEY=VALUE,...")]
     add_config: Option<String>,
 
-    /// A properties file with values to set.
+    /// A properties file of settings to add.
     #[arg(long, group = "changes", value_name = "FILE", conflicts_with = "add_config")]
     add_config_file: Option<PathBuf>,
 
-    /// Values to delete.
+    /// The settings to delete.
     #[arg(long, group = "changes", value_name = "KEY,...", value_delimiter = ',')]
     delete_config: Vec<String>,
 
-    /// The type of the entity; users and clients may be given together.
+    /// The entity type. Only users and clients can be combined.
     #[arg(long, value_name = "TYPE")]
     entity_type: Vec<ConfigEntityType>,
 
@@ -70,7 +70,7 @@ pub(super) struct KafkaConfigsArgs {
 }
 
 #[derive(Args)]
-#[command(next_help_heading = "In place of --entity-type with --entity-name or --entity-default")]
+#[command(next_help_heading = "Shorthands for --entity-type with --entity-name or --entity-default")]
 struct ShortEntityFlags {
     #[arg(long)]
     topic: Option<String>,
@@ -134,16 +134,16 @@ impl KafkaConfigsArgs {
         use ConfigEntityType::*;
         let (mut entity, names) = (self.short.entity(), &self.names.0);
         if !entity.is_empty() && self.entity_type.len() + names.len() > 0 {
-            return Err("--entity-type, --entity-name and --entity-default do not go with their short forms".into());
+            return Err("--entity-type, --entity-name and --entity-default cannot be used with their shorthands".into());
         }
         if names.len() > self.entity_type.len() {
-            return Err("each --entity-name or --entity-default needs an --entity-type".into());
+            return Err("each --entity-name or --entity-default requires an --entity-type".into());
         }
         entity.extend(self.entity_type.iter().enumerate().map(|(place, kind)| (*kind, names.get(place).cloned())));
         match entity[..] {
             [] => return Err("--entity-type is missing".into()),
             [_] | [(Users, _), (Clients, _)] | [(Clients, _), (Users, _)] => {}
-            _ => return Err("--entity-type: only users and clients may be given together".into()),
+            _ => return Err("--entity-type: only users and clients can be combined".into()),
         }
         for (kind, name) in &entity {
             let has_default = matches!(kind, Users | Clients | Brokers | Ips);
@@ -151,7 +151,9 @@ impl KafkaConfigsArgs {
                 None if self.alter || *kind == BrokerLoggers => {
                     return Err(format!("--entity-name is missing for {}", kind.plural()));
                 }
-                Some("") if !has_default => return Err(format!("{} have no --entity-default", kind.plural())),
+                Some("") if !has_default => {
+                    return Err(format!("--entity-default is not supported for {}", kind.plural()));
+                }
                 _ => {}
             }
         }
@@ -171,7 +173,7 @@ impl KafkaConfigsArgs {
         };
         let is_legal = |c: char| c.is_ascii_alphanumeric() || "$._-".contains(c);
         if let Some(key) = added.keys().find(|key| !key.chars().all(is_legal)) {
-            return Err(format!("the key {key} has an invalid character"));
+            return Err(format!("the key {key} contains an invalid character"));
         }
         let deleted = self.delete_config.iter().map(|key| ConfigChange { name: key.trim().to_owned(), value: None });
         let added = added.into_iter().map(|(name, value)| ConfigChange { name, value: Some(value) });
@@ -222,7 +224,7 @@ impl ConfigEntityType {
 
     /// For a type without quotas.
     fn resource(self, name: &str) -> Result<ConfigResource, String> {
-        let id = || name.parse().map(BrokerId).map_err(|_| format!("{name} is no id of a broker"));
+        let id = || name.parse().map(BrokerId).map_err(|_| format!("{name} is not a valid broker ID"));
         Ok(match self {
             ConfigEntityType::Brokers if name.is_empty() => ConfigResource::BrokerDefaults,
             ConfigEntityType::Brokers => ConfigResource::Broker(id()?),
@@ -240,8 +242,8 @@ impl Args for ConfigEntityNames {
         let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::Append);
         let default = flag("entity-default").num_args(0).default_missing_value("");
         command
-            .arg(flag("entity-name").value_name("NAME").help("The name of the entity"))
-            .arg(default.help("In place of a name: the default of brokers, users, clients or ips"))
+            .arg(flag("entity-name").value_name("NAME").help("The entity name"))
+            .arg(default.help("Use the default entity for brokers, users, clients or ips, instead of a name"))
     }
 
     fn augment_args_for_update(command: Command) -> Command {
