@@ -226,7 +226,7 @@ fn advice(failure: &RemoteFailure) -> &'static str {
         42201 if says("Undefined schema") || says("Could not resolve") => {
             "; specify referenced schemas with --reference"
         }
-        42201 if says("no type \"record\"") => "; for Avro, use --type avro",
+        42201 if says("unknown type \"record\"") => "; for Avro, use --type avro",
         _ => "",
     }
 }
