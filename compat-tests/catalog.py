@@ -130,10 +130,10 @@ SUITES = [
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
           partial(suites.with_cases, "monitoring"), covers="src/monitoring src/metrics docs/grafana docs/prometheus",
           plain=True, short=Part(cases="single_node"), tools="prometheus"),
-    Suite("smoke", "the console without a browser, metrics, and TLS with SCRAM and ACLs",
+    Suite("smoke", "the tutorial as printed, the console without a browser, metrics, and TLS with SCRAM and ACLs",
           pytest_folder("smoke"),
           covers="src/console src/metrics src/security src/server src/config src/lib.rs src/main.rs "
-                 "compat-tests/harness",
+                 "compat-tests/harness docs/tutorial.md",
           plain=True),
     Suite("console", "the console in Chromium, on three nodes: its tasks, five incidents, rights, axe",
           with_releases(suites.console, cases="cost_of_facts", full=True), covers="src/console src/web src/admin",
