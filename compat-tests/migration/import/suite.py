@@ -63,7 +63,7 @@ def killed_at_work(work: Path, _: Report) -> None:
         node.kill()
     assert has("table-0/*.cleaned") + has("table-0/*.swap") and has("*-future") and has("*-delete")
     said = run(importing(disks, settings_of(node), ottla.data), says="an unfinished copy")
-    assert "Kafka was deleting it" in said, said
+    assert "Kafka had marked it as deleted" in said, said
     verify(ottla.data)
     run(exporting([ottla.data], settings_of(node), work / "at-once"))
     # Kafka's own recovery says what the directories held.
@@ -93,13 +93,13 @@ def three_brokers(work: Path, _: Report) -> None:
         before = read(kafka.bootstrap, "orders", 6)
     sources, settings = [path for node in kafka.nodes for path in log_dirs(node)], settings_of(kafka.node(1))
     run(importing(sources[:1], settings, work / "of-one"), 1, "no in-sync replica")
-    run(importing(sources[:2], settings, work / "of-two"), says="followers stand in for leaders")
+    run(importing(sources[:2], settings, work / "of-two"), says="so a follower was used")
     for node, old in zip(cluster.nodes, kafka.nodes, strict=True):
         node.port, node.controller_port = old.port, old.controller_port
     first = cluster.node(1)
     said = run(importing(sources, settings, first.data), says="ottla balance --replication-factor 3")
     cluster_id = identity(sources[0], "cluster.id")
-    assert f"--cluster-id {cluster_id}" in said and "not given" not in said, said
+    assert f"--cluster-id {cluster_id}" in said and "not specified" not in said, said
     try:
         first.start()
         assert read(first.bootstrap, "orders", 6) == before
@@ -149,14 +149,15 @@ def separate_controllers(work: Path, _: Report) -> None:
         controller.stop()
     first, second = successor(broker, "first"), successor(controller, "second")
     sources = [*log_dirs(broker), work / "metadata"]
-    run(importing(sources, settings_of(broker), first.data), 1, "Give it the roles broker,controller")
+    run(importing(sources, settings_of(broker), first.data), 1, "Set the roles to broker,controller")
     for old, new in ((broker, first), (controller, second)):
         edit(settings_of(old), {"controller.quorum.voters": None, "metadata.log.dir": None, "log.dirs": str(new.data),
                                 "controller.quorum.bootstrap.servers": f"{own},{quorum}"})
     edit(settings_of(broker), {"process.roles": "broker,controller",
                                "listeners": f"PLAINTEXT://{broker.bootstrap},CONTROLLER://{own}"})
-    run(importing(sources[:1], settings_of(broker), work / "of-broker"), says="most controllers is not given (node 2)")
-    assert "not given" not in run(importing(sources, settings_of(broker), first.data))
+    run(importing(sources[:1], settings_of(broker), work / "of-broker"),
+        says="most controllers were not specified (node 2)")
+    assert "not specified" not in run(importing(sources, settings_of(broker), first.data))
     words = {"ID": [identity(first.data, "cluster.id")], "server.properties": [str(settings_of(controller))]}
     run([*printed("storage", words), "--no-initial-controllers"])
     with first, second:
@@ -171,7 +172,7 @@ def separate_controllers(work: Path, _: Report) -> None:
         first.stop()
     last = KafkaCluster(work / "back", NEWEST)
     settings = quorum_settings(last.node(1), work, is_static=True)
-    run(exporting([first.data], settings, work / "stale"), says="most controllers is not given (node 2)")
+    run(exporting([first.data], settings, work / "stale"), says="most controllers were not specified (node 2)")
     run(exporting([first.data, second.data], settings, log_dirs(last.node(1))[0]), says="2 topics")
     with last:
         assert [(index, key, value) for index, _, key, value in read(last.bootstrap, "orders", 1)] == 2 * records
@@ -195,9 +196,9 @@ def old_formats(work: Path, _: Report) -> None:
     (source,), ottla = log_dirs(node), successor(node)
     assert [next(source.glob(f"{name}-0/*.log")).read_bytes()[16] for name in formats] == [0, 1]
     assert not list(source.glob("*/partition.metadata"))
-    run(importing([source], settings_of(node), ottla.data), 1, "Name the dataDir of one ZooKeeper server")
+    run(importing([source], settings_of(node), ottla.data), 1, "Also specify the dataDir of one ZooKeeper server")
     run(importing([source, zookeeper_of(kafka).data], settings_of(node), ottla.data),
-        says="message.format.version of topic v0, v1 is left out")
+        says="skipped setting message.format.version of topic v0, v1")
     expected = [(0, offset, key, value) for offset, (_, key, value) in enumerate(chain(*written.values()))]
     with ottla:
         assert all(read(ottla.bootstrap, name, 1) == expected for name in formats)
@@ -212,10 +213,10 @@ def quiet_topics(work: Path, _: Report) -> None:
         write(kafka.bootstrap, "quiet", [(0, None, os.urandom(100_000)) for _ in range(200)])
         kafka.tool("kafka-consumer-groups", "--bootstrap-server", kafka.bootstrap, "--group", "slow",
                    "--topic", "quiet", "--reset-offsets", "--to-earliest", "--execute")
-        run([os.environ["OTTLA_BIN"], "migrate", "check", kafka.bootstrap], 1, "retention.bytes=-1 keeps them in quiet")
+        run([os.environ["OTTLA_BIN"], "migrate", "check", kafka.bootstrap], 1, "retention.bytes=-1 on quiet")
     ottla = successor(node)
-    said = run(importing(log_dirs(node), settings_of(node), ottla.data), says="that group slow has not read")
-    (doomed,) = map(int, re.findall(r"will delete (\d+) records of topic quiet", said))
+    said = run(importing(log_dirs(node), settings_of(node), ottla.data), says="that group slow has not consumed")
+    (doomed,) = map(int, re.findall(r"will delete (\d+) records in topic quiet", said))
     assert "log.initial.task.delay.ms" in said and "retention.bytes=-1" in said and doomed > 150
     with settings_of(node).open("a") as settings:
         settings.write("\nlog.initial.task.delay.ms=3000\n")
@@ -245,12 +246,12 @@ def interrupted(work: Path, _: Report) -> None:
         assert verify(ottla.data) == verify(work / "whole")
         shutil.rmtree(ottla.data)
         kill_when(command, ottla.data, "unfinished-import")
-    run(ottla.target.command(ottla), 1, "holds an import that has not finished")
+    run(ottla.target.command(ottla), 1, "contains an unfinished import")
     shutil.rmtree(ottla.data)
     for pattern, size_min in (("unfinished-import", 0), ("records", 0), ("records/values/*", 10_000_000)):
         kill_when(command, ottla.data, pattern, size_min)
-        run(ottla.target.command(ottla), 1, "holds an import that has not finished")
-    run(exporting([ottla.data], settings_of(node), back), 1, "an import that did not finish")
+        run(ottla.target.command(ottla), 1, "contains an unfinished import")
+    run(exporting([ottla.data], settings_of(node), back), 1, "an unfinished import")
     run(command)
     assert verify(ottla.data) == verify(work / "whole")
     run(command, 1, "is not empty")

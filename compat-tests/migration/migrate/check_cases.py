@@ -102,7 +102,7 @@ def kafka_3_9_secured(work: Path, _: Report) -> None:
         found = findings(login)
         rights = {item.split(",")[0] for item in found["denied"]}
         assert {"Describe on the cluster", "DescribeConfigs on the cluster"} <= rights, found
-        for what in ("SCRAM users", "settings, plugins and super users of brokers"):
+        for what in ("SCRAM users", "broker settings, plugins and super users"):
             assert found["unchecked"][what] == ["CLUSTER_AUTHORIZATION_FAILED"], found
 
         _allow(source, ResourceType.BROKER, "kafka-cluster", "DESCRIBE", "DESCRIBE_CONFIGS")

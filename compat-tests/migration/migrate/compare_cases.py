@@ -32,7 +32,7 @@ def one_record_one_gap_one_offset(work: Path, _: Report) -> None:
             side.commit("billing", "orders", {0: 10, 1: 20})
         same = reported("compare", source, target)
         assert same["ok"] and (same["equal_records"], same["equal_group_offsets"]) == (3000, 2), same
-        assert migrate(0, "compare", source, target).endswith("Both clusters hold the same.\n")
+        assert migrate(0, "compare", source, target).endswith("The clusters match.\n")
 
         changed = rows(1000)
         changed[617] = changed[617]._replace(value="value-6l7")
@@ -40,7 +40,7 @@ def one_record_one_gap_one_offset(work: Path, _: Report) -> None:
             side.create("changed")
             side.write("changed", {0: records})
         assert differences(reported("compare", source, target)) == [("value", "changed", 0, 617)]
-        assert "changed-0, offset 617: value: 9 bytes at the source" in migrate(1, "compare", source, target)
+        assert "changed-0, offset 617: value: 9 bytes on the source" in migrate(1, "compare", source, target)
 
         _lose_offset_40(source, target)
         assert differences(reported("compare", source, target, "--topics", "gap")) == [("missing", "gap", 0, 40)]
@@ -48,7 +48,7 @@ def one_record_one_gap_one_offset(work: Path, _: Report) -> None:
         target.commit("billing", "orders", {1: 21})
         wrong = reported("compare", source, target, "--topics", "orders")
         assert differences(wrong) == [("group-offset", "orders", 1, None)] and wrong["equal_records"] == 3000, wrong
-        assert "group billing, orders-1: group-offset: 20 at the source, 21" in migrate(1, "compare", source, target)
+        assert "group billing, orders-1: group-offset: 20 on the source, 21" in migrate(1, "compare", source, target)
         migrate(0, "compare", source, target, "--exclude", "__.*,changed,gap", "--no-groups")
 
 
@@ -69,7 +69,7 @@ def _lose_offset_40(source: Side, target: Side) -> None:
         assert report["ok"], report
         return report["not_compared"]
 
-    assert until("compaction", compacted)[0]["why"].startswith("1 record on one side only: compaction has removed")
+    assert until("compaction", compacted)[0]["why"].startswith("1 record on one side only: removed by compaction")
     policy = ConfigEntry("cleanup.policy", "delete", incremental_operation=AlterConfigOpType.SET)
     topic = ConfigResource(ResourceType.TOPIC, "gap", incremental_configs=[policy])
     target.admin.incremental_alter_configs([topic])[topic].result(LIMIT_S)
@@ -90,7 +90,7 @@ def old_formats_are_compared_by_records(work: Path, _: Report) -> None:
         v1 = reported("compare", source, target, "--topics", "v1")
         assert v1["ok"] and v1["equal_records"] == 1000 > v1["equal_by_bytes"], v1
         v0 = reported("compare", source, target, "--topics", "v0", "--max-differences", 1)
-        assert [one["detail"] for one in v0["differences"]] == [f"-1 at the source, {TIME_MS} at the target"] * 2, v0
+        assert [one["detail"] for one in v0["differences"]] == [f"-1 on the source, {TIME_MS} on the target"] * 2, v0
         assert v0["difference_count"] == 1000, v0
 
 
@@ -109,10 +109,10 @@ def a_copy_that_goes_on(work: Path, _: Report) -> None:
             assert "the same cluster" in migrate(2, action, source, "--bootstrap-server", source)
         assert "--topics wid: " in migrate(2, "compare", source, target, "--topics", "wid")
         for nothing in (("--groups", "nobody"), ("--exclude", ".*")):
-            assert "Not proven" in migrate(1, "compare", source, target, *nothing)
+            assert "Inconclusive" in migrate(1, "compare", source, target, *nothing)
 
         source.admin.delete_records([TopicPartition("wide", 0, 4)])[TopicPartition("wide", 0)].result(LIMIT_S)
-        assert "wide-0: offsets 0 to 3: the source has deleted them" in migrate(0, "compare", source, target)
+        assert "wide-0: offsets 0 to 3: deleted on the source" in migrate(0, "compare", source, target)
 
         target.write("wide", {1: rows(2)})
         target.admin.delete_records([TopicPartition("wide", 2, 3)])[TopicPartition("wide", 2)].result(LIMIT_S)

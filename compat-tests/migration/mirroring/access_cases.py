@@ -40,7 +40,7 @@ def acls_and_quotas_follow(work: Path, _: Report) -> None:
         mirror.start()
         theirs.ottla("acls", "add", "--principal", "User:*", "--deny", "--operation", "write", "--topic", "orders")
         mirror.await_notice("fence", area="acls")
-        mirror.await_notice("keeps the quotas", area="quotas")
+        mirror.await_notice("keeps its existing quotas", area="quotas")
         assert _writers(target) == {"alice", "bob", "both", "own"}
         quotas = ours.ottla("configs", "--quotas", "--json")
         assert "alice" in quotas and quotas.count("7777777") == quotas.count("5555555") == 1, quotas

@@ -48,7 +48,7 @@ def wrong_crc(work: Path, _: Report) -> None:
         for value in ("sound", "passing", "sound", "lasting", "sound"):
             source.write("orders", value=value)
         mirror.start()
-        mirror.await_failure("orders", "batch at offset 3 cannot be stored")
+        mirror.await_failure("orders", "Cannot store the source's batch at offset 3")
         source.write("orders", 1, 1)
         until("the other partition", lambda: target.ends("orders") == [3, 1])
         assert damaged_once and target.batches("orders") == source.batches("orders")[:3]

@@ -50,18 +50,18 @@ def bad_input(work: Path, _: Report) -> None:
         source.create("orders")
         for words, named in WRONG_FLAGS.items():
             assert named in (said := mirror.order(*words.split(), code=2)), (words, said)
-        unused = {f"bootstrap.servers=127.0.0.1:{free_ports(1)[0]}": "cannot read the source"}
+        unused = {f"bootstrap.servers=127.0.0.1:{free_ports(1)[0]}": "cannot read from the source"}
         for line, named in {**WRONG_SETTINGS, **unused}.items():
             assert named in (said := mirror.define(more=line, code=1)), (line, said)
         assert "absent" in mirror.order("--create", "--mirror-config", work / "absent", code=1)
-        assert "no mirror" in mirror.define("--alter", code=1)
+        assert '"old" does not exist' in mirror.define("--alter", code=1)
         for action in ("--start", "--stop", "--pause", "--resume", "--recover", "--describe"):
-            assert "no mirror" in (said := mirror.order(action, code=1)), (action, said)
-        assert "the name of a mirror" in mirror.ottla("cluster-mirrors", "--create", "--mirror", "a/b",
-                                                      "--mirror-config", mirror.file, code=1)
-        assert "There is no mirror" in mirror.ottla("cluster-mirrors", "--list")
+            assert '"old" does not exist' in (said := mirror.order(action, code=1)), (action, said)
+        assert "invalid mirror name" in mirror.ottla("cluster-mirrors", "--create", "--mirror", "a/b",
+                                                     "--mirror-config", mirror.file, code=1)
+        assert "No mirrors found" in mirror.ottla("cluster-mirrors", "--list")
         mirror.start()
-        assert "no use for acks" in mirror.define(more="acks=all\nclient.dns.lookup=use_all_dns_ips")
+        assert "do not apply to a mirror: acks" in mirror.define(more="acks=all\nclient.dns.lookup=use_all_dns_ips")
         assert "--alter" in mirror.define(more="client.id=other", code=1)
         assert "orders" in mirror.order("--delete", code=1)
         for action in ("--stop", "--pause", "--describe"):
@@ -79,10 +79,10 @@ def orders_need_alter(work: Path, _: Report) -> None:
         source.create("orders")
         mirror.start()
         assert "orders" in mirror.order("--describe", user="reader")
-        assert "needs Describe" in mirror.order("--describe", code=1, user="nobody")
+        assert "Describe permission" in mirror.order("--describe", code=1, user="nobody")
         for words in ("--start", "--stop", "--stop --force", "--pause", "--resume", "--delete",
                       f"--alter --mirror-config {mirror.file}"):
-            assert "needs Alter" in (said := mirror.order(*words.split(), code=1, user="reader")), (words, said)
+            assert "Alter permission" in (said := mirror.order(*words.split(), code=1, user="reader")), (words, said)
         assert mirror.states() == {"orders": "MIRRORING"}
 
 

@@ -23,7 +23,7 @@ def offsets_beyond_the_copy(work: Path, _: Report) -> None:
         mirror.pause("orders")
         source.write("orders", 5)
         source.commit("billing", "orders", Commit(8))
-        mirror.await_notice("waits until the copy has reached it", group="billing")
+        mirror.await_notice("will be copied once the mirror reaches that offset", group="billing")
         assert target.position("billing", "orders") == 2
         mirror.order("--resume")
         until("the offset", lambda: target.position("billing", "orders") == 8)
@@ -44,12 +44,12 @@ def group_on_both_sides(work: Path, _: Report) -> None:
         source.commit("gone", "orders", Commit(4))
         mirror.await_notice("has members in this cluster", group="active")
         theirs.close()
-        mirror.await_notice("at offset 8 of orders-0 here, and at 4 at the source", group="gone")
+        mirror.await_notice("orders-0 is 8 in this cluster but 4 at the source", group="gone")
         mirror.await_unhealthy()
         mirror.begin_stop()
         mirror.await_obstacle("has members in this cluster")
         mirror.define("--alter", "groups.exclude=active")
-        mirror.await_obstacle("at offset 8")
+        mirror.await_obstacle("is 8 in this cluster")
         done(target.admin.delete_consumer_groups(["gone"]))
         mirror.stop()
         assert [target.position(group, "orders") for group in ("active", "gone")] == [3, 4]

@@ -128,7 +128,8 @@ def mirror_logs_in_with_iam(work: Path, _: Report) -> None:
         source.create("orders")
         source.write("orders", 5)
         mistakes = {"sasl.aws.credentials=keys": "sasl.aws.access.key.id", "sasl.aws.regoin=x": "sasl.aws.regoin",
-                    "sasl.aws.credentials=file\nsasl.aws.credentials.file=/keys": "no credentials from a file",
+                    "sasl.aws.credentials=file\nsasl.aws.credentials.file=/keys":
+                        "cannot read credentials from a custom file",
                     'sasl.jaas.config=IAMLoginModule required awsRoleArn="x";': "awsRoleArn"}
         for lines, words in mistakes.items():
             assert words in mirror.define(more=JSON_LOGIN + lines, code=1)

@@ -34,9 +34,9 @@ def second_attempt(work: Path, _: Report) -> None:
         mirror.stop("--topics", "orders")
         source.write("orders", 10)
         mirror.begin_stop()
-        mirror.await_obstacle("records reached the source after its stop")
+        mirror.await_obstacle("records reached the source after cutover")
         target.delete("orders")
-        mirror.await_obstacle("stopped and then deleted here")
+        mirror.await_obstacle("deleted in this cluster after cutover")
         mirror.await_unhealthy()
         mirror.order("--resume")
         mirror.order("--start", "--topics", "orders")
@@ -45,7 +45,7 @@ def second_attempt(work: Path, _: Report) -> None:
         source.create("orders")
         source.write("orders")
         mirror.begin_stop()
-        mirror.await_obstacle("created again at the source")
+        mirror.await_obstacle("it was recreated at the source")
         target.delete("orders")
         mirror.order("--resume")
         mirror.order("--start", "--topics", "orders")
@@ -98,8 +98,8 @@ def source_without_topic_ids(work: Path, _: Report) -> None:
             source.write(topic, 3, value="new")
         target.nodes[0].start()
         mirror.order("--resume")
-        mirror.await_failure("unseen", "other records at offset 4")
-        until("the successor", lambda: "created again" in mirror.partitions("seen")[0]["failure"])
+        mirror.await_failure("unseen", "records at offset 4 differ")
+        until("the successor", lambda: "recreated" in mirror.partitions("seen")[0]["failure"])
         assert [target.values(topic) for topic in topics] == [["old"] * 5] * 2
         target.delete("seen")
         mirror.order("--recover")
@@ -128,7 +128,7 @@ def source_is_restored(work: Path, _: Report) -> None:
         source.write("orders", 3, value="new")
         assert source.layout("orders")[0]["leader_epoch"] == epoch
         mirror.begin_stop()
-        mirror.await_failure("orders", "other records at offset 9")
+        mirror.await_failure("orders", "records at offset 9 differ")
         mirror.order("--recover")
         mirror.stop()
         assert target.values("orders") == ["kept"] * 7 + ["new"] * 3
@@ -172,7 +172,8 @@ def acls_after_the_last_stop(work: Path, _: Report) -> None:
         assert denials == {("ledger", "*"), ("orders", "127.0.0.9")}, denials
         theirs.ottla("acls", "remove", "--yes", "--principal", "User:shop", "--operation", "read", "--group", "shop")
         ours.ottla("acls", "remove", "--yes", "--principal", "User:leaver", "--operation", "read", "--topic", "*")
-        assert "acl: the target lacks" in migrate("compare", theirs.client_properties(), ours.client_properties())
+        assert "is missing on the target; use --no-acls" in migrate(
+            "compare", theirs.client_properties(), ours.client_properties())
         # A later topic makes the mirror copy ACLs again.
         theirs.allow("later", "READ", "TOPIC", "later")
         source.create("later")
@@ -205,12 +206,13 @@ def what_cannot_be_copied(work: Path, _: Report) -> None:
         mirror.order("--start", code=1)
         mirror.await_unhealthy()
         mirror.begin_stop()
-        for words, excluded in (("has a topic of that name", "taken"), ("may not describe it", "taken,hidden")):
+        for words, excluded in (("a topic with this name already exists", "taken"),
+                                ("not authorized to describe it", "taken,hidden")):
             mirror.await_obstacle(words)
             mirror.define("--alter", f"topics.exclude={excluded}")
         mirror.await_obstacle("has no authorizer")
         sides = (mirror.file, mirror.site.client_properties())
-        assert "acl: the target lacks" in migrate("compare", *sides)
+        assert "is missing on the target; use --no-acls" in migrate("compare", *sides)
         mirror.define("--alter", "topics.exclude=taken,hidden\nacls.exclude=*")
         assert "1 topic STOPPED" in mirror.stop()
         mirror.file.write_text(mirror.file.read_text() + "groups.exclude=behind\n")
@@ -244,7 +246,7 @@ def retention_overtakes_the_first_copy(work: Path, _: Report) -> None:
         mirror.start("fetch.max.bytes=20000")
         until("a part", lambda: target.ends("orders")[0])
         source.delete_before("orders", 195)
-        mirror.await_notice("during the first copy", topic="orders")
+        mirror.await_notice("during the initial copy", topic="orders")
         mirror.await_same("orders")
 
 
@@ -259,12 +261,12 @@ def retention_after_the_stop(work: Path, _: Report) -> None:
             send(producer, "quiet", [NOISE[:100_000]] * 30, timestamp=now_ms - age_ms)
         source.commit("billing", "quiet", Commit(10))
         said = migrate("check", rarely.bootstrap)
-        assert "group billing loses 20 records" in said and "retention.ms=-1" in said, said
+        assert "group billing would lose 20 records" in said and "retention.ms=-1" in said, said
         mirror.start()
         mirror.await_level("quiet")
         until("the forecast", lambda: mirror.progress("quiet")["expiring"])
         end = mirror.progress("quiet")["expiring"]["offsets"]["end"]
-        assert f"retention deletes {end - 10} records of quiet" in mirror.stop() and 20 <= end <= 30
+        assert f"retention will delete {end - 10} records of quiet" in mirror.stop() and 20 <= end <= 30
         until("retention", lambda: target.ends("quiet", EARLIEST) == [end])
 
 
@@ -282,7 +284,7 @@ def replication_factor(work: Path, _: Report) -> None:
         mirror.start()
         mirror.define("--alter", "replication.factor=4")
         source.create("chosen")
-        mirror.await_notice("replication.factor is above the 3 brokers", topic="chosen")
+        mirror.await_notice("replication.factor exceeds the number of eligible brokers (3)", topic="chosen")
         mirror.await_notice("its replication factor is 3, not 4", topic="usual")
         mirror.define("--alter", "replication.factor=2")
         assert [len(target.layout(topic)[0]["replica_nodes"]) for topic in ("usual", "chosen")] == [3, 2]

@@ -57,7 +57,7 @@ class Mirror:
 
     def begin_stop(self, *words: str) -> None:
         """Orders a stop that cannot end yet."""
-        assert "The stop goes on" in self.order("--stop", "--timeout", "1ms", *words, code=1)
+        assert "The cutover continues" in self.order("--stop", "--timeout", "1ms", *words, code=1)
 
     def pause(self, topic: str) -> None:
         """Pauses a topic, and waits until its leaders have."""
@@ -91,7 +91,7 @@ class Mirror:
 
     def await_unhealthy(self) -> None:
         """Waits until `ottla status` says that the copy is incomplete."""
-        until("the condition", lambda: "a mirror lacks" in self.ottla("status", code=None))
+        until("the condition", lambda: "a mirror is missing" in self.ottla("status", code=None))
 
     def await_error(self, topic: str, words: str = "") -> None:
         """Waits for an error of partition 0 that is retried. The lag is unknown then."""

@@ -119,14 +119,14 @@ def users_and_erasures_follow(work: Path, _: Report) -> None:
         mirror.await_notice("ClusterAction", area="users")
         erase(theirs, "people", "alice")
         send(source.producer(), "people", ["returned"], key="alice")
-        mirror.await_notice("hides the keys", area="erasures")
+        mirror.await_notice("withholds the keys", area="erasures")
         mirror.await_unhealthy()
         mirror.define("--alter", "erasures.exclude=people")
-        until("a healthy mirror", lambda: "a mirror lacks" not in mirror.ottla("status", code=None))
+        until("a healthy mirror", lambda: "a mirror is missing" not in mirror.ottla("status", code=None))
         theirs.allow("reader", "CLUSTER_ACTION", "CLUSTER")
         mirror.define("--alter")
         until("the erasure", lambda: target.values("people") == ["bob", "returned"])
-        mirror.await_notice(f"keeps its own passwords for {SCRAM_USER}", area="users")
+        mirror.await_notice(f"keeps its own SCRAM credentials for {SCRAM_USER}", area="users")
         theirs.ottla("users", "delete", "bob", "--yes")
         theirs.ottla("users", "set", "alice", given=b"another-password\n")
         theirs.allow("alice", "READ", "TOPIC", "people")
@@ -150,13 +150,13 @@ def failback_guards(work: Path, _: Report) -> None:
         diverge(mirror, "orders")
         source.commit("billing", "orders", Commit(7))
         assert "no stopped mirror" in mirror.order("--failback", code=1)
-        assert "has 3 offsets that the source never got" in back.order("--failback", code=1)
+        assert "has 3 offsets that never reached the source" in back.order("--failback", code=1)
         file = work / "diverged.jsonl"
         file.write_text("earlier")
         assert "exists" in back.order("--failback", "--save", file, code=1) and file.read_text() == "earlier"
         file.unlink()
         back.begin_stop()
-        back.await_obstacle("failback has not ended")
+        back.await_obstacle("failback is not complete")
         back.order("--resume")
         away = next(node for node in source.nodes if node is not source.leader("orders"))
         away.stop()
@@ -268,7 +268,7 @@ def primary_has_deleted_more(work: Path, _: Report) -> None:
         back.begin_stop()
         back.await_obstacle("before the failover")
         ours.ottla(*revoke)
-        assert "deleted leaver before the failover" in back.stop()
+        assert "leaver is not copied because this cluster deleted it before the failover" in back.stop()
         source.hand_over("orders")
         assert source.values("orders") == ["common"] * 3 + ["later"] * 5 and "leaver" not in theirs.ottla("users")
 
@@ -312,10 +312,10 @@ def failback_of_a_tiered_topic(work: Path, _: Report) -> None:
         for topic, end in (("clean", 4), ("forked", 7)):
             until("the uploads", lambda: tiered.local_starts(theirs.bootstrap, topic) == [end])  # noqa: B023
         back = reverse(mirror, theirs)
-        assert "a tier cannot be truncated" in back.order("--failback", "--save", work / "diverged.jsonl", code=1)
+        assert "tiered data cannot be truncated" in back.order("--failback", "--save", work / "diverged.jsonl", code=1)
         assert len(saved(work / "diverged.jsonl")) == 3
         back.order("--recover")
-        assert "topic clean: the source has missed an erasure" in back.stop()
+        assert "topic clean: the source missed an erasure" in back.stop()
         for topic in ("clean", "forked"):
             assert source.values(topic) == ["common"] * 3 + ["later"] * 5
         assert source.ends("clean", EARLIEST) == [0]

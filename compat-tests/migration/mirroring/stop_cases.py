@@ -97,7 +97,7 @@ def open_transactions_hold_the_stop(work: Path, _: Report) -> None:
         mirror.await_level("orders")
         assert target.values("orders") == ["value"] * 2 and mirror.progress("orders")["open_transaction"] == 2
         mirror.begin_stop()
-        mirror.await_obstacle("open transaction at the source, from offset 2")
+        mirror.await_obstacle("open transaction at the source, starting at offset 2")
         mirror.order("--resume")
         assert mirror.states() == {"orders": "MIRRORING"}
         mirror.begin_stop()
@@ -146,9 +146,9 @@ def late_records_raise_the_alarm(work: Path, _: Report) -> None:
         mirror.order("--describe")
         mirror.begin_stop("--topics", "held")
         source.write("orders", 2, value="late")
-        late, (node,) = "orders-0: offsets 5 to 6 reached the source after the stop", target.nodes
+        late, (node,) = "orders-0: offsets 5 to 6 reached the source after the cutover", target.nodes
         until("the alarm", lambda: late in mirror.order("--describe", code=None))
-        assert any("ERROR" in line and "after the stop" in line and "offset=5" in line
+        assert any("ERROR" in line and "after cutover" in line and "offset=5" in line
                    for line in node.log.read_text().splitlines())
         node.kill()
         node.start()
@@ -169,13 +169,13 @@ def some_topics_stop_alone(work: Path, _: Report) -> None:
             source.write(topic)
         target.create("taken")
         mirror.define()
-        assert "taken: it is not copied" in mirror.order("--start", code=1)
+        assert "taken: not copied" in mirror.order("--start", code=1)
         mirror.stop("--topics", "orders")
         target.write("orders")
         source.write("payments")
         mirror.await_same("payments")
         mirror.begin_stop()
-        mirror.await_obstacle("this cluster has a topic of that name")
+        mirror.await_obstacle("a topic with this name already exists in this cluster")
         source.commit("billing", "payments", Commit(2))
         until("an offset while the stop waits", lambda: target.position("billing", "payments") == 2)
         assert target.ends("taken") == [0]
@@ -193,11 +193,11 @@ def standby_takes_over(work: Path, _: Report) -> None:
             mirror.pause("behind")
             source.write("behind", 5)
             source.commit("billing", "behind", Commit(7))
-            mirror.await_notice("waits until the copy", group="billing")
+            mirror.await_notice("will be copied once the mirror", group="billing")
             until("the offsets", lambda: len(target.commits("movers")) == len(PLACES))
             source.nodes[0].kill()
             said = mirror.stop("--force")
-            assert "3 topics STOPPED by force" in said and "behind-0: the stop aborts the transactions" in said, said
+            assert "3 topics STOPPED by force" in said and "behind-0: open transactions will be aborted" in said, said
             assert target.position("billing", "behind") == 3
             stops = {(topic, index): mirror.partitions(topic)[index]["stop_offset"] for topic, index in PLACES}
             copies = {place: target.batches(*place) for place in PLACES}
@@ -212,7 +212,7 @@ def standby_takes_over(work: Path, _: Report) -> None:
         assert target.values("orders").count("own") == 3 and target.values("payments").count("own") == 2
         target.write("behind", value="own")
         assert target.values("behind") == ["value", "value", "own"]
-        until("the rest", lambda: "behind-0: the forced stop has left offsets 3 to 7" in mirror.order("--describe"))
+        until("the rest", lambda: "behind-0: the forced cutover left offsets 3 to 7" in mirror.order("--describe"))
 
 
 CASES = [new_producers_lose_nothing, ids_given_before_the_mirror, retry_of_what_the_source_stored,

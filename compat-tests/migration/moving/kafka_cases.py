@@ -79,7 +79,7 @@ class Move:
             self.operator.follow("Back to the old Kafka")
         until("a late record", lambda: self.operator.attempt(STRAGGLER)[0] == 0)
         describe = printed("8. Start the clients, and compare").splitlines()[-1]
-        until("the alarm", lambda: "reached the source after the stop" in self.operator.attempt(describe)[1])
+        until("the alarm", lambda: "reached the source after the cutover" in self.operator.attempt(describe)[1])
         assert self.operator.attempt(describe)[0] == 1
 
     def _is_lag_small(self) -> bool:

@@ -133,7 +133,7 @@ def verify_all(cluster: Cluster, work: Path) -> None:
     send(topics.producer(), "t", 0, range(100))
     backups = back_up(cluster.nodes, work / "backups")
     restore = ("--topic", "t", "--as", "copy", "--bootstrap-server", topics.bootstrap)
-    ottla("restore-topic", backups[-1], *restore, code=1, says="add the backup of a controller")
+    ottla("restore-topic", backups[-1], *restore, code=1, says="add a controller's backup")
     ottla("restore-topic", *backups, *restore, says="100 records")
     cluster.nodes[-1].stop()
     cluster.kill()
@@ -147,7 +147,7 @@ def verify_all(cluster: Cluster, work: Path) -> None:
             wrong |= {"node.id": str(node.number % 3 + 1), "directory.id": "AAAAAAAAAAAAAAAAAAAQAA"}
         for key, value in wrong.items():
             file.write_text(re.sub(f"{key}=.*", f"{key}={value}", text))
-            ottla("verify", node.data, code=1, says=f"{key} is {value}, the metadata says")
+            ottla("verify", node.data, code=1, says=f"{key} is {value}, but the cluster metadata has")
         file.write_text(text)
     for backup in backups[1:3]:
         (values,) = (path for path in backup.rglob("*.values") if b"value 42" in path.read_bytes())
@@ -221,18 +221,19 @@ def deleted_topic(work: Path, _: Report) -> None:
         backups = back_up(cluster.nodes, work / "backups")
         files = digest(work / "backups")
         to = ("--bootstrap-server", cluster.bootstrap)
-        ottla("restore-topic", *backups, "--topic", "orders", *to, code=1, says="was not deleted")
+        ottla("restore-topic", *backups, "--topic", "orders", *to, code=1, says="still exists")
         topics.delete("orders")
         until("offsets are deleted", lambda: ("orders", 0) not in topics.committed("billing"))
-        ottla("restore-topic", backups[0], "--topic", "orders", *to, code=1, says="the backups lack partitions")
-        ottla("restore-topic", *backups, "--topic", "other", *to, code=1, says="no such topic")
+        ottla("restore-topic", backups[0], "--topic", "orders", *to, code=1, says="the backups are missing partitions")
+        ottla("restore-topic", *backups, "--topic", "other", *to, code=1, says="the topic is not in the backups")
         assert not topics.exists("orders")
         member = Consumer({**topics.settings, "group.id": "busy", "enable.auto.commit": False,
                            "auto.offset.reset": "earliest"})
         member.subscribe(["latest"])
         until("a member of the group", lambda: member.poll(0.1))
         ottla("restore-topic", *backups, "--topic", "orders", *to, code=1,
-              says='group "busy" is not set: it has active members (it had 0=100 1=21)')
+              says='cannot restore offsets for group "busy": the group has active members '
+                   "(offsets in the backup: 0=100 1=21)")
         assert topics.committed("billing") == offsets["billing"]
         member.close()
         topics.commit("billing", "orders", {0: 101})
@@ -275,8 +276,8 @@ def uncommitted(work: Path, _: Report) -> None:
         (of_leader,) = back_up([leader], work / "after")
         follower.signal(signal.SIGCONT)
         to = ("--topic", "t", "--bootstrap-server", cluster.bootstrap, "--as")
-        said = ottla("restore-topic", of_leader, *to, "a", says="offsets from 10 on were not committed")
-        assert "1 open transactions are left out" in said, said
+        said = ottla("restore-topic", of_leader, *to, "a", says="skipped uncommitted records from offset 10 onward")
+        assert "skipped the records of 1 open transactions" in said, said
         ottla("restore-topic", of_follower, *to, "b")
         for name in ("a", "b"):
             assert topics.read(name, "read_uncommitted") == expected
@@ -328,7 +329,7 @@ def interrupted(work: Path, _: Report) -> None:
         assert topics.state("t") == before
         topics.delete("t")
         topics.create("t", 2, 1)
-        ottla(*restore, code=1, says="t exists with 2 partitions, the backup has 1")
+        ottla(*restore, code=1, says="t already exists with 2 partitions, but the backup has 1")
 
 
 def compacted_since(work: Path, _: Report) -> None:
@@ -374,7 +375,7 @@ def secured(work: Path, _: Report) -> None:
         restore = ("restore-topic", backup, "--topic", "t", "--as", "new", "--set", "retention.ms=-1",
                    "--bootstrap-server", f"127.0.0.1:{port}", "--command-config", work / "client")
         allow(AclOperation.CREATE, AclOperation.ALTER_CONFIGS, AclOperation.READ, AclOperation.WRITE)
-        ottla(*restore, code=1, says="this takes the rights Write and Alter")
+        ottla(*restore, code=1, says="restoring requires Write and Alter")
         assert topics.read("new") == []
         allow(AclOperation.ALTER)
         ottla(*restore)

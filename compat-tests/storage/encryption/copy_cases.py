@@ -45,7 +45,7 @@ def dead_letters(work: Path, _: Report) -> None:
         without_copy = dead_letter(broker, "secret", "dlq.plain")
         status = ottla("encryption", "status", "--bootstrap-server", broker.bootstrap)
         assert "dlq.secret" in status and "dlq.public" not in status, status
-    assert without_copy == (None, None) and "dead letters omit key and value" in broker.log.read_text()
+    assert without_copy == (None, None) and "dead-letter records omit the key and value" in broker.log.read_text()
     assert holders(public, broker.data) and not holders(secret, work)
 
 
@@ -57,7 +57,7 @@ def redrive_to_another_topic(work: Path, _: Report) -> None:
         send(producer(broker.bootstrap), "t", [(b"k", value := planted())])
         dead_letter(broker, "t", "dlq.t")
         redrive = ("redrive", "--bootstrap-server", broker.bootstrap, "--topic", "dlq.t", "--to")
-        ottla(*redrive, "open", code=1, says="t is encrypted and open is not")
+        ottla(*redrive, "open", code=1, says="t is encrypted but open is not")
         ottla(*redrive, "closed")
         assert read(broker.bootstrap, "closed") == [(0, b"k", value)]
     assert not holders(value, work)

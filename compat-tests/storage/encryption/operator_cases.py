@@ -33,8 +33,8 @@ def refused_starts(work: Path, _: Report) -> None:
     other = root_key(work, "other.key")
     for settings, code, says in [
             ({ROOT: "", "ottla.encrypt": "false"}, 1, fingerprint), ({ROOT: ""}, 2, "needs a root key"),
-            (other, 1, f"needs the root key with the fingerprint {fingerprint}"),
-            ({ROOT: key}, 1, "not hold the key itself"), ({ROOT: "command:exit 7"}, 1, "exit status: 7"),
+            (other, 1, f"requires the root key with fingerprint {fingerprint}"),
+            ({ROOT: key}, 1, "not the key itself"), ({ROOT: "command:exit 7"}, 1, "exit status: 7"),
             ({"ottla.encryption.key.ring": str(work / "none")}, 1, "is missing"),
             ({"ottla.encryption.key.ring": str(work / "older-ring")}, 1, "is an older copy")]:
         said = ottla(*broker.target.command(broker)[1:], *flags(settings), code=code, says=says)
@@ -122,7 +122,7 @@ def old_backup(work: Path, _: Report) -> None:
         assert len(read(broker.bootstrap, "retired")) == 3
         ottla("restore-topic", work / "backup", "--topic", "retired", "--as", "again", *keys, "--bootstrap-server",
               broker.bootstrap, code=1, says="which was retired")
-    ottla("verify", work / "backup", *keys, says="keys that were retired")
+    ottla("verify", work / "backup", *keys, says="retired keys")
     assert secret.decode() not in ottla("dump", work / "backup", "--topic", "retired", "--records", *keys)
     ottla("restore", work / "backup", work / "restored")
     shutil.copy(broker.data / "key-ring", work / "restored")
@@ -191,7 +191,7 @@ def offline_tools(work: Path, _: Report) -> None:
     assert not holders(secret, work), holders(secret, work)
     exported, imported = (flags({"log.dirs": str(work / name)}) for name in ("exported", "imported"))
     ottla("export", node.data, *settings, *exported, *rootless, code=1, says="ottla.encryption.root.key is not set")
-    ottla("export", node.data, *settings, *exported, says="in the clear")
+    ottla("export", node.data, *settings, *exported, says="in plaintext")
     assert holders(secret, work / "exported" / "t-0")
     ottla("import", work / "exported", *settings, *imported)
     assert not holders(secret, work / "imported")

@@ -51,7 +51,8 @@ def planted_value(work: Path, _: Report) -> None:
         source = admin.describe_configs([resource])[resource].result(LIMIT_S)[ROOT]
         assert source.is_sensitive and source.value is None and not any(it.value for it in source.synonyms.values())
         for node in cluster.nodes:
-            ottla("backup", "--data-dir", node.data, work / f"backup-{node.number}", says="does not hold the key ring")
+            ottla("backup", "--data-dir", node.data, work / f"backup-{node.number}",
+                  says="does not include the key ring")
         cluster.kill()
         assert all(holders(visible, node.data) for node in cluster.nodes), "the search finds what is not encrypted"
         assert not holders(secret, work), holders(secret, work)
@@ -161,7 +162,7 @@ def changed_byte(work: Path, _: Report) -> None:
         (broker.data / file).write_bytes(data)
         is_unnoticed = change == UNNOTICED
         ottla("verify", broker.data, "--without-keys", code=0 if is_unnoticed else 1)
-        ottla("verify", broker.data, *flags(key), code=1, says="changed after it was encrypted" * is_unnoticed)
+        ottla("verify", broker.data, *flags(key), code=1, says="modified after it was encrypted" * is_unnoticed)
         with broker:
             assert fetch(broker, "changed") == (CORRUPT_MESSAGE, b"")
             assert fetch(broker, "other")[1][16:] == batch[16:]

@@ -117,7 +117,7 @@ def tier_given_up(work: Path, _: Report) -> None:
         broker.stop()
         del broker.settings["ottla.tier.url"]
         broker.start()
-        site.run("erase", "--topic", "t", "--key", KEY.decode(), code=3, says="delete its prefix")
+        site.run("erase", "--topic", "t", "--key", KEY.decode(), code=3, says="delete the cluster's prefix")
         assert site.order("erase", "--order", 1, code=3)["completed_ms"] and not holders(PLANTED, broker.data)
 
 

@@ -120,7 +120,7 @@ def tier_of_an_earlier_topic(work: Path, _: Report) -> None:
     ottla(work, *VERIFY, broker.data, *overrides(tier), says="proved: nothing")
     for path, stored in old.items():
         path.write_bytes(stored)
-    ottla(work, *VERIFY, *overrides(tier), code=1, says="1 erased record can be read")
+    ottla(work, *VERIFY, *overrides(tier), code=1, says="1 erased record still readable")
 
 
 def versioned_bucket(work: Path, _: Report) -> None:

@@ -129,7 +129,7 @@ def encryption_off_and_on(work: Path, _: Report) -> None:
             until("t is encrypted", lambda: site.is_wholly_encrypted("t"))
             assert not holders(KEPT, work)
             site.configure("t", "ottla.encrypt", "false")
-        assert len(site.read("t")) == 100 and broker.log.read_text().count("wholly encrypted on this node") == 2
+        assert len(site.read("t")) == 100 and broker.log.read_text().count("fully encrypted on this node") == 2
 
 
 def refusals(work: Path, _: Report) -> None:
@@ -138,8 +138,8 @@ def refusals(work: Path, _: Report) -> None:
         site = Site(work, broker.bootstrap)
         site.create("t")
         site.producer(transactional_id="w").init_transactions(LIMIT_S)
-        site.run("erase", "--topic", "none", "--key", "k", code=1, says="there is no topic")
-        site.run("erase", "--topic", "__transaction_state", "--key", "k", code=1, says="state of coordinators")
+        site.run("erase", "--topic", "none", "--key", "k", code=1, says='topic "none" does not exist')
+        site.run("erase", "--topic", "__transaction_state", "--key", "k", code=1, says="coordinator state")
         site.run("erase", "--topic", "t", "--key", "k", "--retire-keys", "-y", code=1, says="ottla.encryption.root.key")
         assert site.run("erase", "--list", "--json").strip() == "[]"
 
@@ -162,11 +162,12 @@ def rights(work: Path, _: Report) -> None:
         assert site.erase("t")["hashes"]
         deny(ResourceType.TOPIC, "t", AclOperation.DELETE)
         deny(ResourceType.BROKER, "kafka-cluster", AclOperation.ALTER)
-        site.run("erase", "--topic", "t", "--key", "k", code=1, says="Delete on the topic")
-        site.run("erase", "--topic", "open", "--key", "k", "--retire-keys", "-y", code=1, says="Alter on the cluster")
-        site.run("encryption", "rotate", "--topic", "t", code=1, says="Alter on the cluster")
+        site.run("erase", "--topic", "t", "--key", "k", code=1, says="Delete permission on topic")
+        site.run("erase", "--topic", "open", "--key", "k", "--retire-keys", "-y", code=1,
+                 says="Alter permission on the cluster")
+        site.run("encryption", "rotate", "--topic", "t", code=1, says="Alter permission on the cluster")
         assert not site.order("erase", "--order", 1)["hashes"] and site.erase("open")["id"] == 2
-        assert "order 2 given" in broker.log.read_text() and not holders(KEY, work)
+        assert "job 2 started" in broker.log.read_text() and not holders(KEY, work)
 
 
 CASES = [batches_and_transactions, hidden_at_once, compacted, moving_between_directories, encryption_off_and_on,

@@ -128,9 +128,10 @@ def three_nodes(work: Path, tier: dict[str, str]) -> None:
     restore(first, code=1, says="Add --yes")
     assert not first.data.exists()
     statement = restore(first, "--yes")
-    assert "local" in statement.split("come back empty")[1] and "torn" in statement, statement
+    assert "local" in statement.split("are restored empty")[1], statement
+    assert "parts of committed transactions" in statement, statement
     restore(first, "--yes", code=1, says="is not empty")
-    restore(second, "--yes", "--brokers", "1,2", code=1, says="begins a new one")
+    restore(second, "--yes", "--brokers", "1,2", code=1, says="start a new restore")
     restore(second, says=statement.splitlines()[1])
     try:
         with ThreadPoolExecutor() as pool:
@@ -168,7 +169,7 @@ def encrypted_on_other_nodes(work: Path, _report: Report) -> None:
         node.settings["node.id"] = str(node.number)
     (work / "other.key").write_text(ottla("encryption", "new-root-key"))
     ottla("restore-cluster", "--yes", "--brokers", "11,12", *settings_of(cluster.nodes[0]), "--override",
-          f"ottla.encryption.root.key=file:{work}/other.key", code=1, says="needs the root key with the fingerprint")
+          f"ottla.encryption.root.key=file:{work}/other.key", code=1, says="requires the root key with fingerprint")
     restore(cluster.nodes[0], "--yes", code=1, says="--brokers")
     with ThreadPoolExecutor() as pool:
         statements = pool.map(lambda node: restore(node, "--yes", "--json", "--brokers", "11,12"), cluster.nodes)
@@ -189,7 +190,7 @@ def separate_roles(work: Path, _report: Report) -> None:
     controller, *brokers = cluster.nodes
     controller.settings["process.roles"] = "controller"
     restore(brokers[0], "--yes", "--brokers", "2,3", code=1, says="Restore a controller first")
-    restore(controller, "--yes", code=1, says="node 1 is no broker")
+    restore(controller, "--yes", code=1, says="node 1 is not a broker")
     restore(controller, "--yes", "--brokers", "2,3")
     for node in brokers:
         node.settings["log.dirs"] = f"{node.data},{node.data}-more"
@@ -251,7 +252,7 @@ def unfinished_erasure(work: Path, _report: Report) -> None:
         packs.rename(work / "away")
         packs.touch()
         ottla("erase", "--topic", "table", "--key", "bob", "--timeout", 0, "--receipt", work / "receipt",
-              "--bootstrap-server", broker.bootstrap, code=3, says="the tier has not finished")
+              "--bootstrap-server", broker.bootstrap, code=3, says="tiered storage has not finished")
         until("the order is in the bucket",
               lambda: json.loads(restore(broker, "--dry-run", "--json", code=None) or "{}").get("orders"))
     packs.unlink()
@@ -289,7 +290,7 @@ def packs_behind_the_restore_point(work: Path, _report: Report) -> None:
         until("the keeper names the pack", lambda: any(f"packs/{it.name}" in broker.log.read_text() for it in late))
         order = json.loads((work / "receipt").read_text())["order"]["id"]
         assert order > 1000, "the id of an order that the restore has lost may be used again"
-        ottla("erase", "--order", order, "--timeout", 0, *at, code=3, says="the tier has not finished")
+        ottla("erase", "--order", order, "--timeout", 0, *at, code=3, says="tiered storage has not finished")
         for path in late:
             path.unlink()
         ottla("erase", "--order", order, *at)
@@ -331,7 +332,7 @@ def interrupted(work: Path, _report: Report) -> None:
     for path in files_with(b"key 77", work / "bucket"):
         path.unlink()
     restore(broker, "--dry-run", code=1, says="with records of table")
-    restore(broker, "--yes", "--skip-topic", "table", says="come back empty")
+    restore(broker, "--yes", "--skip-topic", "table", says="are restored empty")
     with broker:
         assert Clients(broker.bootstrap).read("table") == []
 
@@ -350,7 +351,8 @@ def receipt(work: Path, _report: Report) -> None:
         ottla("backup", "--copy", "--data-dir", broker.data, work / "backup")
         old_packs = {path: path.read_bytes() for path in (work / "bucket").glob("*/packs/*")}
         (work / "keys").write_text("alice\rbob \r")
-        ottla("erase", "--topic", "plain", "--keys-file", work / "keys", *at, code=1, says="line 2 has blanks")
+        ottla("erase", "--topic", "plain", "--keys-file", work / "keys", *at, code=1,
+              says="line 2 has surrounding whitespace")
         (work / "keys").write_text(f"{b'alice'.hex()}\r\n{b'bob'.hex()}\r\n")
         ottla("erase", "--topic", "plain", "--hex", "--keys-file", work / "keys", "--receipt", work / "plain.json", *at,
               says="node 1, at")
@@ -379,7 +381,7 @@ def receipt(work: Path, _report: Report) -> None:
     for number, path in enumerate((work / "backup").rglob("*")):
         if path.is_file() and PLANTED + b"alice" in path.read_bytes():
             shutil.copy(path, broker.data / "records" / f"left-{number}")
-    ottla(*plain, broker.data, code=1, says="bytes that no log has: 2 erased records")
+    ottla(*plain, broker.data, code=1, says="data outside any log: 2 erased records")
 
 
 if __name__ == "__main__":

@@ -157,7 +157,7 @@ def impatient_take_over_after_a_restore(work: Path, _: Report) -> None:
         node.kill()
         restore(node, backup)
         node.start()
-        bed.await_said("to end the wait")
+        bed.await_said("to skip the wait")
         node.kill()
         node.settings.update({"ottla.tier.take.over": str(len(bed.store.objects("owner"))), **EAGER})
         node.start()
@@ -292,7 +292,7 @@ def manifest_is_rebuilt_from_the_packs(work: Path, _: Report) -> None:
             if lost.value in (folder / name).read_bytes():
                 (folder / name).unlink()
         bed.cluster.start()
-        online(bed, "tier", "rebuild", "--yes", code=1, says="no object holds")
+        online(bed, "tier", "rebuild", "--yes", code=1, says="the bucket is missing")
         until("an error", lambda: bed.fetch("t", lost.offset)["error_code"] == STORAGE_ERROR)
         bed.delete_records("t", 2000)
         bed.check("t")

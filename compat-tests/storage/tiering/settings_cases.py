@@ -79,7 +79,7 @@ def node_with_another_folder(work: Path, _: Report) -> None:
         odd.start()
         bed.lead("t", odd)
         bed.write("t")
-        bed.await_said("must name the same place on every node")
+        bed.await_said("must point to the same location on every node")
         bed.await_rounds()
         # It is the keeper, too, while node 1 is down.
         bed.nodes[0].stop()

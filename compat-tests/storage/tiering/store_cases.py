@@ -32,7 +32,7 @@ def a_thousand_and_one_objects(work: Path, _: Report) -> None:
         bed.delete("t")
         bed.await_gone("t")
         assert all(file.exists() for file in strangers)
-        assert "missing in the bucket" not in bed.nodes[0].log.read_text()
+        assert "missing from the bucket" not in bed.nodes[0].log.read_text()
 
 
 def spoilt_reads(work: Path, fault: Fault) -> None:
@@ -101,7 +101,7 @@ def clock_an_hour_off(work: Path, _: Report) -> None:
             shims.step(bed.nodes[0], seconds)
             bed.write("t", 500)
             until("an alarm", lambda: bed.has("tier_fails"))
-            bed.await_said("set the clock")
+            bed.await_said("synchronize this machine's clock")
             shims.heal()
             bed.await_tiered("t")
             until("the alarm ends", lambda: not bed.has("tier_fails"))

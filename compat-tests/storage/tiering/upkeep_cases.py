@@ -206,7 +206,7 @@ def lost_key_object(work: Path, _: Report) -> None:
         node.kill()
         for name in keys:
             (folder / name).unlink()
-        offline(node, "restore-cluster", "--dry-run", code=1, says="cannot be read")
+        offline(node, "restore-cluster", "--dry-run", code=1, says="cannot read the records")
         node.start()
         until("an alarm", lambda: bed.has("tier_fails"))
         assert bed.offset("t", EARLIEST) == 0
