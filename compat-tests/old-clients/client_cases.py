@@ -69,8 +69,7 @@ def check_client(broker: Broker, library: str, client_id: str, failing: dict[str
     assert failed == set(failing) and (failing or not reasons), (failed, reasons)
     for step, request in failing.items():
         helps = step not in FAILING[library][1]
-        kept = request.replace(" version", " in version")
-        assert any(kept in reason and (SETTING in reason) == helps for reason in reasons), (request, reasons)
+        assert any(request in reason and (SETTING in reason) == helps for reason in reasons), (request, reasons)
         assert any(request in line and (SETTING in line) == helps for line in lines), (request, lines)
 
 

@@ -151,7 +151,7 @@ def renewal(work: Path, pki: Pki) -> None:
         assert shown_certificate(of_files) == shown_certificate(of_secret) == der(first)
         key.write_text(second.key.read_text())
         secrets["node"] = {"tls.key": second.key.read_text(), "tls.crt": second.certificate.read_text()}
-        until(lambda: shown_certificate(of_secret) == der(second) and "does not fit" in node.log.read_text())
+        until(lambda: shown_certificate(of_secret) == der(second) and "key does not match" in node.log.read_text())
         assert shown_certificate(of_files) == der(first)
         chain.write_text(second.certificate.read_text())
         until(lambda: shown_certificate(of_files) == der(second))
@@ -225,7 +225,7 @@ def log_lines(work: Path, pki: Pki) -> None:
                 assert Connection(stream).principal() == "CN=weak" and not stream.session_reused
                 session = stream.session
         assert admitted_as(port) is None
-        until(lambda: "does not speak TLS" in node.log.read_text())
+        until(lambda: "is not using TLS" in node.log.read_text())
     log = node.log.read_text()
     assert (log.count("connection closed"), log.count("SHA-1")) == (1, 1), log
 

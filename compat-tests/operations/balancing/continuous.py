@@ -42,7 +42,7 @@ def rests_during_a_restart(fleet: Fleet) -> None:
         fleet.node(2).stop()
         fleet.start(4)
         fleet.alter("ottla.balance.enable=true")
-        until("the status names the reason", lambda: "rests: broker 2" in fleet.ottla("balance --status"))
+        until("the status names the reason", lambda: "paused: broker 2" in fleet.ottla("balance --status"))
         end = time.monotonic() + JOINED_S
         while time.monotonic() < end:
             traffic.await_progress()

@@ -23,7 +23,7 @@ def too_few_brokers(fleet: Fleet) -> None:
     with Traffic(fleet), watching(fleet) as watch:
         expect_stuck(fleet, "drain 3 --dry-run", "too few brokers")
         expect(assignment(current(fleet)) == assignment(watch.before), "a dry run has moved replicas")
-        expect_stuck(fleet, "drain 3 --wait", "too few brokers", "stays in force")
+        expect_stuck(fleet, "drain 3 --wait", "too few brokers", "stays active")
         await_layout(fleet, "broker 3 leads nothing, and keeps only what must have three replicas", lambda now: all(
             each.leader != 3 and (3 in each.replicas) == (len(each.replicas) == 3) for each in now.values()))
         fleet.start(4)
@@ -52,7 +52,7 @@ def room(fleet: Fleet) -> None:
         fleet.start(4)
         await_reported(fleet, 3 * 10 * 4 * MB)
         with watching(fleet):
-            expect_stuck(fleet, "drain 3 --wait", "room below 85 %")
+            expect_stuck(fleet, "drain 3 --wait", "stay below 85% disk usage")
             traffic.await_progress()
             expect(not metrics(fleet.node(4))["ottla_full_log_directory_count"], "the drain has filled the disk")
             fleet.resize_disk(4, 500 * MB)

@@ -76,14 +76,14 @@ def admin_clients(work: Path) -> None:
             done(client.create_partitions([admin.NewPartitions("orders", 2)], validate_only=validate_only))
             change = setting(admin.ResourceType.TOPIC, "orders", "retention.ms", "7000000")
             done(client.incremental_alter_configs(change, validate_only=validate_only))
-        audit.has("topic orders grown to 2 partitions")
-        audit.has('settings of topic orders changed: retention.ms="7000000"')
+        audit.has("topic orders expanded to 2 partitions")
+        audit.has('settings changed for topic orders: retention.ms="7000000"')
         producer = Producer(login)
         for node in cluster.nodes:
             # Each broker is asked, so that two of them forward the change.
             change = setting(admin.ResourceType.BROKER, str(node.number), "plugin.key", SECRET)
             done(client.incremental_alter_configs(change))
-            audit.has(f'settings of broker "{node.number}" changed: plugin.key=[hidden]')
+            audit.has(f'settings changed for broker "{node.number}": plugin.key=[hidden]')
             asking = {**login, "bootstrap.servers": node.bootstrap, "allow.auto.create.topics": True}
             admin.AdminClient(asking).list_topics(f"asked-{node.number}", timeout=LIMIT_S)
             audit.has(f"topic asked-{node.number} created automatically")
@@ -97,14 +97,14 @@ def admin_clients(work: Path) -> None:
         user = admin.UserScramCredentialUpsertion("bob", admin.ScramCredentialInfo(scram, 4096), SECRET.encode())
         for alteration, verb in ((user, "set"), (admin.UserScramCredentialDeletion("bob", scram), "deleted")):
             done(client.alter_user_scram_credentials([alteration]))
-            audit.has(f'SCRAM-SHA-512 password of user "bob" {verb}')
+            audit.has(f'SCRAM-SHA-512 credentials for user "bob" {verb}')
         for _ in range(5):
             producer.produce("orders", b"record", partition=0)
         producer.flush(LIMIT_S)
         offsets(login, client, audit)
         for _ in range(2):  # the second time there is nothing to delete
             done(client.delete_records([TopicPartition("orders", 0, 3)]))
-        audit.has("records of orders-0 deleted before offset 3")
+        audit.has("records deleted from orders-0 before offset 3")
         del producer
         # The client does not wait for the change.
         client.delete_topics(["orders"], operation_timeout=0)["orders"].exception(LIMIT_S)
@@ -123,12 +123,12 @@ def offsets(login: dict[str, str], client: admin.AdminClient, audit: Audit) -> N
     for offset in (1, 2, 3):
         alone.commit(offsets=[TopicPartition("orders", 0, offset)], asynchronous=False)
     alone.close()
-    audit.has('offsets of group "alone" set from outside the group: orders-0=1')
+    audit.has('group "alone" offsets set by a non-member: orders-0=1')
     for offset in (4, 2):
         done(client.describe_consumer_groups(["billing"]))
         reset = ConsumerGroupTopicPartitions("billing", [TopicPartition("orders", 0, offset)])
         done(client.alter_consumer_group_offsets([reset]))
-        audit.has(f'offsets of group "billing" set from outside the group: orders-0={offset}')
+        audit.has(f'group "billing" offsets set by a non-member: orders-0={offset}')
     done(client.delete_consumer_groups(["billing"]))
     audit.has('group "billing" deleted')
 
@@ -156,7 +156,7 @@ def admin_tools(work: Path) -> None:
             return said
 
         changes("kafka-topics", "--create --topic orders --replica-assignment 1:2:3", "topic orders created")
-        changes("kafka-configs", "--alter --user bob --add-config producer_byte_rate=1000", "quotas of ")
+        changes("kafka-configs", "--alter --user bob --add-config producer_byte_rate=1000", "quotas changed for ")
         changes("kafka-configs", "--alter --broker-logger 1 --add-config kafka.log=WARN", "log levels changed")
         plan = work / "plan.json"
         moved = {"topic": "orders", "partition": 0, "replicas": [3, 2, 1]}
@@ -173,8 +173,8 @@ def admin_tools(work: Path) -> None:
         for kind, group in (("consumer", "group \"g1\""), ("share", "share group \"g2\"")):
             which = f"--group {group[-3:-1]} --topic orders"
             changes(f"kafka-{kind}-groups", f"--reset-offsets --to-earliest --execute {which}",
-                    f"offsets of {group} set")
-            changes(f"kafka-{kind}-groups", f"--delete-offsets {which}", f"offsets of {group} deleted: orders")
+                    f"{group} offsets set")
+            changes(f"kafka-{kind}-groups", f"--delete-offsets {which}", f"{group} offsets deleted: orders")
         tool("kafka-features", "downgrade --feature group.version=0 --dry-run")
         changes("kafka-features", "downgrade --feature group.version=0", "features updated: group.version=0")
         third = next(node for node in cluster.nodes if node not in (other, controller(cluster)))

@@ -36,7 +36,7 @@ def single_node(work: Path) -> None:
     with Broker(Target.from_env(), work) as node:
         load.create_topic(node.bootstrap, "orders", 2)
         await_page(node, "/health/caught-up", 200)
-        await_page(node, "/health/may-stop", 200, "the whole cluster")
+        await_page(node, "/health/may-stop", 200, "the only node")
         expect("ready, and nothing else", page(node, "/health/ready") == (200, "ready\n"), page(node, "/health/ready"))
         for series, value in (("kafka_brokers", 1), ('kafka_topic_partitions{topic="orders"}', 2),
                               ('kafka_topic_partition_current_offset{topic="orders",partition="1"}', 0),
@@ -64,14 +64,15 @@ def catching_up(work: Path) -> None:
         behind = re.search(r"at least (\d+) records behind", page(three, "/health/ready")[1])
         expect("how far", behind and 0 < int(behind[1]) <= BEHIND_BYTES // 10_000, behind)
         expect("the metric says it, too", metric(three, "ottla_catch_up_lag_records"), "no lag")
-        expect("it logs its progress", len(logged(three, "copies its data", "records_left=")) > 1, three.log_tail())
+        progress = logged(three, "copying data", "records_left=")
+        expect("it logs its progress", len(progress) > 1, three.log_tail())
         for node in (one, two):
             await_page(node, "/health/may-stop", 503, "orders-0 would have 1 in-sync replica, min.insync.replicas is 2")
         await_page(three, "/health/may-stop", 200)
         expect_page(three, "/health/caught-up", 503, "not in the ISR")
         load.alter_broker(cluster.bootstrap, 3, {"follower.replication.throttled.rate": str(2**40)})
         await_healthy(cluster.nodes)
-        until("the end is logged", lambda: logged(three, "has copied its data") and logged(three, "has ended"))
+        until("the end is logged", lambda: logged(three, "finished copying") and logged(three, "condition cleared"))
         expect("one warning", len(logged(three, "WARN", "catching up")) == 1, logged(three, "WARN"))
 
 
@@ -130,13 +131,13 @@ def separate_roles(work: Path) -> None:
         load.create_topic(four.bootstrap, "orders", 2, replicas=2)
         load.create_topic(four.bootstrap, "lone", 2, replicas=1)
         await_healthy(cluster.nodes)
-        await_page(four, "/health/may-stop", 200, "1 partition with too few replicas")
+        await_page(four, "/health/may-stop", 200, "1 partition would have too few replicas")
         active = controller(cluster)
         gone, other = (node for node in cluster.voting if node is not active)
         gone.kill()
         for node in (active, other):
             expect_page(node, "/health/may-stop", 503)  # at once: no timeout has passed yet
-        await_page(four, "/health/ready", 200, f"a voter does not answer: voter {gone.number}")
+        await_page(four, "/health/ready", 200, f"a voter is not responding: voter {gone.number}")
         await_page(four, "/health/may-stop", 200)
         gone.start()
         five.stop()

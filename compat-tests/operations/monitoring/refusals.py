@@ -41,7 +41,8 @@ def wrong_trust(work: Path) -> None:
             await_condition(node, "controller_refuses", 503, "invalid peer certificate")
             await_condition(node, "no_controller", 503)
             await_page(node, "/health/caught-up", 503, "no active controller")
-            expect("a line for each controller", len(logged(node, "WARN", "do not accept")) <= 3, node.log_tail())
+            warnings = logged(node, "WARN", "authorization with a controller failed")
+            expect("a line for each controller", len(warnings) <= 3, node.log_tail())
 
 
 def not_super_user(work: Path) -> None:
@@ -51,7 +52,8 @@ def not_super_user(work: Path) -> None:
         for node in cluster.nodes:
             await_condition(node, "controller_refuses", 503, "super.users")
         first = cluster.node(1)  # the others ask it first
-        refused = until("the principal is named", lambda: logged(first, "WARN", "is refused", f"User:{NODE}"))
+        refused = until("the principal is named",
+                        lambda: logged(first, "WARN", "rejected a metadata quorum request", f"User:{NODE}"))
         expect("once", len(refused) == 1, refused)
 
 
@@ -72,7 +74,7 @@ def node_by_acl(work: Path) -> None:
         client.create_acls([acl])[acl].result(LIMIT_S)
         with two:
             await_healthy([two])
-            await_page(one, "/health/may-stop", 503, "it needs 1 of 1 voters, and 0 would be left")
+            await_page(one, "/health/may-stop", 503, "it needs 1 of 1 voters, and 0 would remain")
 
 
 def scram_on_one_node(work: Path) -> None:
@@ -92,7 +94,7 @@ def scram_on_one_node(work: Path) -> None:
     cluster.nodes = [one, two]
     with cluster, three:
         for node in (one, three):
-            await_condition(node, "no_scram_user", 200, "listener PLAINTEXT offers SCRAM-SHA-256")
+            await_condition(node, "no_scram_user", 200, "listener PLAINTEXT enables SCRAM-SHA-256")
         await_condition(three, "add_scram_unused", 200, '--add-scram for "admin"')
         failed = 'kafka_server_socket_server_metrics_failed_authentication_total{listener="PLAINTEXT"}'
         expect("no failed login yet", metric(one, failed) == 0, metric(one, failed))

@@ -66,7 +66,7 @@ def tier_settings(work: Path) -> None:
         refused("invalid to disable remote storage without deleting", alter, "orders", OFF)
         refused("invalid to disable remote storage without deleting", replace, at, "orders", {})
 
-        follows = "The tiered topic orders follows log.cleanup.policy"
+        follows = "Tiered topic orders inherits log.cleanup.policy"
         code, said = defaults("log.cleanup.policy=compact")
         expect("a default that would compact it", code and follows in said, said)
         refused(follows, load.alter_broker, at, 1, {"log.cleanup.policy": "compact"})
@@ -91,12 +91,12 @@ def leaving_the_tier(work: Path) -> None:
         export = [node.target.program, "export", node.data, "--data-dir", work / "kafka", "--override",
                   "controller.quorum.voters=1@127.0.0.1:9093"]
         code, said = run(*export)
-        expect("an export", code != 0 and "records of orders are only in the tier" in said, said)
+        expect("an export", code != 0 and "records of orders exist only in tiered storage" in said, said)
 
         node.settings = with_tier
         node.start()
         back = {"ottla.tier.fetch.back": "true"}
-        refused("still has records in the tier", load.alter_topic, node.bootstrap, "orders", back | OFF)
+        refused("still has records in tiered storage", load.alter_topic, node.bootstrap, "orders", back | OFF)
         load.alter_topic(node.bootstrap, "orders", back)
         turn_off = partial(load.alter_topic, node.bootstrap, "orders", OFF)
         until("tiering is off", partial(refusal, turn_off), lambda said: not said)
@@ -149,16 +149,17 @@ def tier_series(work: Path) -> None:
         (work / "bucket").rename(work / "away")
         (work / "bucket").write_text("no folder")
         tiered.fill(node.bootstrap, "orders")
-        for name, words in (("tier_fails", "requests to the tier fail"), ("tier_uploads_lag", "to the tier lag"),
-                            ("tier_restore_point_old", "the restore point in the tier is old")):
+        for name, words in (("tier_fails", "tiered storage requests are failing"),
+                            ("tier_uploads_lag", "tiered storage uploads are lagging"),
+                            ("tier_restore_point_old", "the tiered storage restore point is out of date")):
             await_condition(node, name, 200, words)
         expect("the lag in bytes", BYTES <= of_orders("copylagbytes") < 1.2 * BYTES, of_orders("copylagbytes"))
         expect("the lag in time", (metric(node, 'ottla_tier_upload_lag_seconds{topic="orders"}') or 0) >= 1, "")
         expect("errors", of_orders("copyerrors_total") and metric(node, "ottla_tier_failed_requests_total"), "")
         code, said = run(node.target.program, "status", "--bootstrap-server", node.bootstrap)
-        expect("status", code == 3 and "Node 1 reports: requests to the tier fail" in said, said)
+        expect("status", code == 3 and "Node 1 reports: tiered storage requests are failing" in said, said)
         said = run(node.target.program, "doctor", node.bootstrap)[1]
-        expect("doctor", "condition    uploads to the tier lag" in said, said)
+        expect("doctor", "condition    tiered storage uploads are lagging" in said, said)
 
         (work / "bucket").unlink()
         (work / "away").rename(work / "bucket")

@@ -14,7 +14,7 @@ from harness import load
 from harness.broker import READY
 from harness.cases import until
 
-ANOTHER = "another history of this cluster"
+ANOTHER = "a different metadata history"
 
 
 def written(site: Site, dynamic: bool = False) -> Traffic:

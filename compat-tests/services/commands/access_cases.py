@@ -30,7 +30,7 @@ def access_without_authorizer(work: Path, _report: Report) -> None:
         for words in ("acls", "roles", "acls add --principal User:a --operation read --topic t"):
             assert "has no authorizer" in site.ottla(*words.split(), code=1)
         site.ottla("users", "create", "alice", given=b"secret")
-        assert "may do everything" in site.ottla("users", "describe", "alice")
+        assert "full access" in site.ottla("users", "describe", "alice")
         assert "has no authorizer" in site.web("console").get("/roles").body.decode()
 
 
@@ -39,8 +39,8 @@ def roles_where_all_is_open(work: Path, _report: Report) -> None:
     authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
     with Site(work, settings={"authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}) as site:
         create = ("roles", "create", "shop", "--preset", "owner", "--prefix", "shop-")
-        assert "close its resources" in site.ottla(*create, code=1) and _json(site, "roles") == []
-        assert b"close its resources" in site.web("console").get("/roles/new").body
+        assert "lose access to it" in site.ottla(*create, code=1) and _json(site, "roles") == []
+        assert b"lose access to it" in site.web("console").get("/roles/new").body
         assert len(_json(site, *create, "--yes")["acls"]) == 3
 
 
@@ -53,12 +53,12 @@ def _logs_in(site: Site, user: str, secret: str) -> bool:
 
 
 def _users(site: Site) -> None:
-    assert site.ottla("users", "create", "ann", given=b" first \r\n") == "Created the user ann.\n"
+    assert site.ottla("users", "create", "ann", given=b" first \r\n") == "Created user ann.\n"
     assert _logs_in(site, "ann", " first ")
-    assert "exists already" in site.ottla("users", "create", "ann", given=b"other", code=1)
+    assert "already exists" in site.ottla("users", "create", "ann", given=b"other", code=1)
     assert "empty" in site.ottla("users", "set", "ann", code=1)
     assert "one-line" not in site.ottla("users", "set", "ann", given=b"one-line\nanother\n", code=1)
-    assert "needs Alter" in site.ottla("users", "set", "ann", given=b"other", user="reader", code=1)
+    assert "require Alter" in site.ottla("users", "set", "ann", given=b"other", user="reader", code=1)
     file = site.work / "password"
     file.write_bytes("\ufeffsécond\r\n".encode())
     assert _json(site, "users", "set", "ann", "--password-file", str(file)) == {"name": "ann", "created": False}
@@ -67,9 +67,9 @@ def _users(site: Site) -> None:
     listed = {"name": "ann", "mechanisms": ["SCRAM-SHA-256", "SCRAM-SHA-512"], "roles": [], "own_acls": 1}
     assert listed in _json(site, "users")
     assert "--yes" in site.ottla("users", "delete", "ann", code=1)
-    assert site.ottla("users", "delete", "ann", "--with-acls", "--yes") == "Deleted the user ann and 1 ACL.\n"
+    assert site.ottla("users", "delete", "ann", "--with-acls", "--yes") == "Deleted user ann and 1 ACL.\n"
     assert not _logs_in(site, "ann", "sécond") and "ann" not in site.ottla("users")
-    assert "no user" in site.ottla("users", "delete", "ann", "--yes", code=1)
+    assert "user 'ann' does not exist" in site.ottla("users", "delete", "ann", "--yes", code=1)
     assert "sécond" not in site.node().log.read_text()
 
 
@@ -80,7 +80,7 @@ def _typed_password(site: Site) -> None:
     with subprocess.Popen(command, stdin=its, stdout=its, stderr=its), open(terminal, "r+b", 0) as screen:
         os.close(its)
         shown = b""
-        for prompt, answer in ((b"Password: ", b"unseen\n"), (b"Once more: ", b"unseen\n"), (b"Created", b"")):
+        for prompt, answer in ((b"Password: ", b"unseen\n"), (b"Confirm password: ", b"unseen\n"), (b"Created", b"")):
             while prompt not in shown:
                 shown += screen.read(1024)
             screen.write(answer)
@@ -93,13 +93,13 @@ def _acls(site: Site) -> None:
     site.ottla("acls", "add", *who, "--deny", "--operation", "all", "--topic", "orders", "--host", "::1")
     assert [line.split() for line in site.ottla("acls", "list", *who, "--topic", "orders").splitlines()[1:]] == [
         ["User:CN=a,O=b", "deny", "all", "topic", "orders", "0:0:0:0:0:0:0:1"],
-        ["User:CN=a,O=b", "allow", "read,", "describe", "topics", "that", "begin", "with", "ord", "*"],
+        ["User:CN=a,O=b", "allow", "read,", "describe", "topics", "with", "prefix", "ord", "*"],
     ]
-    for wrong, said in (("--topic ord*", "literally"), ("--cluster", "no operation read"), ("", "name a resource"),
-                        ("--topic t --host localhost", "neither an IP address")):
+    for wrong, said in (("--topic ord*", "literally"), ("--cluster", "Operation read does not apply"),
+                        ("", "specify a resource"), ("--topic t --host localhost", "expected an IP address")):
         assert said in site.ottla("acls", "add", *who, "--operation", "read", *wrong.split(), code=1)
     denial = ("acls", "remove", *who, "--deny", "--operation", "all", "--topic", "orders")
-    assert "no such ACL" in site.ottla(*denial, "--yes", code=1)
+    assert "no matching ACL" in site.ottla(*denial, "--yes", code=1)
     assert "--yes" in site.ottla(*denial, "--host", "::1", code=1)
     assert [acl["permission"] for acl in _json(site, *denial, "--host", "::1", "--yes")] == ["DENY"]
     assert site.ottla("acls", "remove", *who, "--all", "--yes").endswith("Removed 3 ACLs.\n")
@@ -110,7 +110,7 @@ def _roles(site: Site) -> None:
     def sees() -> bool:
         return site.registry(user="nobody").get("/config").status != 403
 
-    assert "no role" in site.ottla("roles", "assign", "watch", "nobody", code=1)
+    assert "Role 'watch' does not exist" in site.ottla("roles", "assign", "watch", "nobody", code=1)
     assert "whole cluster" in site.ottla("roles", "create", "watch", "--preset", "viewer", "--prefix", "a", code=1)
     for _ in range(2):
         site.ottla("roles", "create", "watch", "--preset", "viewer")
@@ -118,7 +118,7 @@ def _roles(site: Site) -> None:
     assert "exists" in site.ottla(*more, code=1)
     assert "topic notes" in site.ottla(*more, "--extend")
     assert not sees()
-    assert "one user or one group" in site.ottla("roles", "assign", "watch", "User:*", code=1)
+    assert "a single user or group" in site.ottla("roles", "assign", "watch", "User:*", code=1)
     assert _json(site, "roles", "assign", "watch", "nobody", "Group:g")["members"] == ["Group:g", "User:nobody"]
     assert sees() and "Role:watch" in site.ottla("users", "describe", "nobody", user="nobody")
     assert "ottla/" not in site.ottla("acls"), "a mark is listed"
@@ -126,7 +126,7 @@ def _roles(site: Site) -> None:
     site.node().start()
     assert sees()
     site.ottla("roles", "unassign", "watch", "nobody")
-    assert not sees() and "no member" in site.ottla("roles", "unassign", "watch", "nobody", code=1)
+    assert not sees() and "not a member" in site.ottla("roles", "unassign", "watch", "nobody", code=1)
     # As with Kafka's tool alone.
     site.ottla("kafka-acls", "--add", "--allow-principal", "Members:watch", "--user-principal", "User:nobody")
     assert sees()
@@ -188,7 +188,7 @@ def _presets(site: Site) -> None:
 
     member("security-admin")
     console = Web(site.url("console"), basic("the-security-admin"))
-    assert "Create a role" in console.get("/roles").body.decode()
+    assert "Create role" in console.get("/roles").body.decode()
 
 
 CASES = [access_commands, access_without_authorizer, roles_where_all_is_open]

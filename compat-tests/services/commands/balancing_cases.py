@@ -15,7 +15,7 @@ WRONG_LINES = {
     "drain --remove": "<ID>",
     "drain 1 --cancel --wait": "cannot be used with",
     "drain 1 --throttle 20Mbit": "such as 500KB, 20MB",
-    "balance --throttle 0": "nothing moves",
+    "balance --throttle 0": "the rate is too low",
     "balance --replication-factor 0": "0 is not in 1..",
     "balance --status --dry-run": "cannot be used with",
 }
@@ -50,20 +50,20 @@ def drain_refusals(work: Path, _report: Report) -> None:
         refusals = {
             "drain 1 7": "Broker 7 is not in this cluster, which has broker 1",
             "drain 1 --cancel": "Broker 1 is not draining",
-            "drain 1 --remove": "Without node 1 the quorum would have no voter",
+            "drain 1 --remove": "Removing node 1 would leave the quorum without voters",
             "drain 1 --dry-run": "The drain would be stuck",
-            "balance --cancel": "No run is under way",
-            "balance --replication-factor 2": "the cluster has 1 broker",
+            "balance --cancel": "No balancing run is in progress",
+            "balance --replication-factor 2": "the cluster has only 1 broker",
         }
         for line, text in refusals.items():
             assert text in site.ottla(*line.split(), code=1), line
         for user, line in (("nobody", "drain"), ("reader", "drain 1"), ("reader", "balance")):
-            assert "cancelling need AlterConfigs" in site.ottla(*line.split(), user=user, code=1), (user, line)
-        assert site.ottla("drain", "7", "--remove") == "Broker 7 is removed already.\n"
+            assert "cancelling require AlterConfigs" in site.ottla(*line.split(), user=user, code=1), (user, line)
+        assert site.ottla("drain", "7", "--remove") == "Broker 7 is already removed.\n"
         assert _draining(site) == [] and "draining" not in site.ottla("status")
 
         said = site.ottla("drain", "1", "1", "--wait", "--throttle", "20MB", code=1)
-        assert "Broker 1 keeps" in said and "It stays in force" in said, said
+        assert "off broker 1" in said and "It stays active" in said, said
         assert "Broker 1 is draining" in site.ottla("status", user="reader")
         assert json.loads(site.ottla("status", "--json", user="nobody"))["balancing"] is None
         assert json.loads(site.ottla("drain", "--json"))["throttle_bytes_per_second"] == 20_000_000
@@ -88,7 +88,7 @@ def drain_endings(work: Path, _report: Report) -> None:
         _ends(run, 1, "it was cancelled")
         drain = _waiting(site, 3, "drain", "3", "--wait")
         drain.send_signal(signal.SIGINT)
-        _ends(drain, 130, "The drain goes on")
+        _ends(drain, 130, "The drain continues")
         drain = _waiting(site, 3, "drain", "3", "--wait")
         site.ottla("drain", "3", "--cancel")
         _ends(drain, 1, "The drain of broker 3 was cancelled")
@@ -102,10 +102,10 @@ def drain_endings(work: Path, _report: Report) -> None:
         site.ottla("balance", "--wait")
 
         leader = until("the quorum", lambda: json.loads(site.ottla("status", "--json"))["quorum"])["leader"]
-        _ends(_waiting(site, leader, "drain", str(leader), "--remove"), 0, f"Broker {leader} is removed")
+        _ends(_waiting(site, leader, "drain", str(leader), "--remove"), 0, f"Broker {leader} was removed")
         again = [os.environ["OTTLA_BIN"], "drain", str(leader), "--remove", "--bootstrap-server"]
         ended = subprocess.run([*again, site.node(leader).bootstrap], capture_output=True, timeout=LIMIT_S, check=True)
-        assert ended.stdout.decode() == f"Broker {leader} is removed already.\n", ended
+        assert ended.stdout.decode() == f"Broker {leader} is already removed.\n", ended
 
 
 CASES = [drain_refusals]

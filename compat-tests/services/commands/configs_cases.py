@@ -80,7 +80,7 @@ def profiles(work: Path, _report: Report) -> None:
         assert "wide" in _ottla("topics", "--list", XDG_CONFIG_HOME=f"{home}/.config", OTTLA_PROFILE="prod")
         assert "wide" in _ottla("topics", "--command-config", f"{folder}/prod.properties", OTTLA_PROFILE="prd")
         assert "wide" not in _ottla("topics", "--profile", str(site.client_properties("nobody")), OTTLA_PROFILE="prd")
-        assert "give one" in _ottla("topics", "--profile", "prod", "list", "--command-config", "x", code=1)
+        assert "cannot be used with" in _ottla("topics", "--profile", "prod", "list", "--command-config", "x", code=1)
         assert "Cluster ID" in _ottla("cluster-id", "--profile", "prod", HOME=home)
         closed = f"127.0.0.1:{free_ports(1)[0]}"
         assert closed in _ottla("api-versions", "--bootstrap-server", closed, code=1, HOME=home, OTTLA_PROFILE="prod")
@@ -91,7 +91,7 @@ def profiles(work: Path, _report: Report) -> None:
 def unreachable_cluster(work: Path, _report: Report) -> None:
     """A command says soon that nothing listens, or that the listener may need a login."""
     closed = f"127.0.0.1:{free_ports(1)[0]}"
-    assert f"no broker answers: {closed}" in _ottla("topics", "--bootstrap-server", closed, code=1)
+    assert f"no broker is reachable: {closed}" in _ottla("topics", "--bootstrap-server", closed, code=1)
     with Site(work, secured=True) as site:
         assert "security.protocol" in _ottla("topics", "--bootstrap-server", site.bootstrap, code=1)
 
@@ -112,7 +112,7 @@ def topic_commands(work: Path, _report: Report) -> None:
         assert json.loads(topics("--json"))[0]["partitions"] == 2
         assert topics("describe", "orders").splitlines()[2].split()[:6] == ["1", "1", "1", "1", "0", "0"]
         assert "does not exist" in topics("describe", "order", code=1)
-        assert "neither a command" in topics("--topic", "x", "delete", "orders", "--yes", code=1)
+        assert "cannot be used with a subcommand" in topics("--topic", "x", "delete", "orders", "--yes", code=1)
         assert "--list" in topics("--topic", "orders", code=1)
         # The question names the cluster of a profile that can be read only once.
         line = ["bash", "-c", '"$0" topics delete orders --profile <(cat "$OTTLA_PROFILE")', os.environ["OTTLA_BIN"]]
@@ -152,7 +152,7 @@ def config_commands(work: Path, _report: Report) -> None:
         configs("set --user alice --default-client-id producer_byte_rate=1024 request_percentage=1.5")
         configs("set --ip 127.0.0.9 connection_creation_rate=7")
         configs("delete --user alice --default-client-id request_percentage")
-        becomes("--quotas", "user alice with the default client id producer_byte_rate 1024",
+        becomes("--quotas", "user alice with the default client ID producer_byte_rate 1024",
                 "IP address 127.0.0.9 connection_creation_rate 7")
         assert json.loads(configs("--user alice --json")) == []
         for line, code, why in (("", 2, "--topic"), ("--topic orders set --cluster a=1", 2, "only one"),
@@ -160,8 +160,8 @@ def config_commands(work: Path, _report: Report) -> None:
                                 ("set --quotas producer_byte_rate=1", 2, "--user"),
                                 ("set --topic order retention.ms=1", 1, "topic order does not exist"),
                                 ("set --topic orders retention.ms=soon", 1, "Invalid value soon"),
-                                ("set --cluster message.max.byte=1", 1, "no setting message.max.byte"),
-                                ("delete --topic orders retention", 1, "no setting retention"),
+                                ("set --cluster message.max.byte=1", 1, "unknown setting message.max.byte"),
+                                ("delete --topic orders retention", 1, "unknown setting retention"),
                                 ("get --topic orders retention", 1, "no setting retention"),
                                 ("--broker 7", 1, "broker 7"), ("set --user a rate=1", 1, "producer_byte_rate")):
             assert why in configs(line, code), line

@@ -51,9 +51,10 @@ def groups_of_all_types(work: Path, _report: Report) -> None:
                     assert "has 1 member. Stop its consumers" in site.ottla("groups", *change, "--yes", code=1)
             text = site.ottla("groups", "describe", "old")
             assert "The group is 6 offsets" in text and any(row.startswith("orders 0 4 10 6 ") for row in rows(text))
-            assert ("The last rebalances" in text) == HAS_FACTS, text
-            assert "Kafka Connect has 1 worker" in site.ottla("groups", "describe", "connect")
-            assert "a member reads" in site.ottla("groups", "delete", "old", "--topic", "orders", "--yes", code=1)
+            assert ("Recent rebalances" in text) == HAS_FACTS, text
+            assert "Kafka Connect cluster has 1 worker" in site.ottla("groups", "describe", "connect")
+            said = site.ottla("groups", "delete", "old", "--topic", "orders", "--yes", code=1)
+            assert "a member is subscribed" in said
         for group, topic in (("old", "orders"), ("new", "orders"), ("app", "orders"), ("queue", "jobs")):
             until(f"{group} is empty", lambda: described(site, group)["members"] == 0)  # noqa: B023
             kind = described(site, group)["group_type"]
@@ -63,7 +64,7 @@ def groups_of_all_types(work: Path, _report: Report) -> None:
             site.ottla("groups", "delete", group, "--topic", topic, "--yes")
             assert described(site, group)["partitions"] == []
             site.ottla("groups", "delete", group, "--yes")
-            assert f"there is no group {group}" in site.ottla("groups", "describe", group, code=1)
+            assert f"group {group} does not exist" in site.ottla("groups", "describe", group, code=1)
 
 
 def groups_seek(work: Path, _report: Report) -> None:
@@ -73,14 +74,14 @@ def groups_seek(work: Path, _report: Report) -> None:
         commit(site, "g", "orders", [4, 8])
         commit(site, "other", "orders", [7])
         shown = site.ottla("groups", "seek", "g", "--shift-by", "3", "--dry-run")
-        assert rows(shown)[1:3] == ["orders 0 4 7 +3 3", "orders 1 8 10 +2 0 the partition ends here"], shown
+        assert rows(shown)[1:3] == ["orders 0 4 7 +3 3", "orders 1 8 10 +2 0 limited to the log end offset"], shown
         for words, why in (
                 ("g --to earliest", "Add --yes"), ("g --to soon --yes", "--to soon: expected"),
-                ("g --to 1 --topic missing --yes", "The topic missing does not exist"),
-                ("g --to 1 --topic orders:1,2 --yes", "no such partition: orders-2"),
-                ("typo --to 1 --yes", "does not exist or has no offsets"),
-                ("g --to-group typo --yes", "The group typo has no offsets"),
-                ("other --shift-by 1 --topic orders --yes", "no offset in orders-1")):
+                ("g --to 1 --topic missing --yes", "Topic missing does not exist"),
+                ("g --to 1 --topic orders:1,2 --yes", "Partition not found: orders-2"),
+                ("typo --to 1 --yes", "does not exist or has no committed offsets"),
+                ("g --to-group typo --yes", "Group typo has no committed offsets"),
+                ("other --shift-by 1 --topic orders --yes", "no committed offset to shift in orders-1")):
             assert why in site.ottla("groups", "seek", *words.split(), code=1), words
         assert "--to" in site.ottla("groups", "seek", "g", code=2)
         assert "Add --yes" in site.ottla("groups", "delete", "g", code=1)
@@ -127,7 +128,7 @@ def groups_rights(work: Path, _report: Report) -> None:
         site.allow("nobody", "READ", "TOPIC", "open")
         site.allow("nobody", "DESCRIBE", "TOPIC", "closed")
         said = site.ottla("groups", "seek", "g", "--to", "earliest", "--yes", user="nobody", code=1)
-        assert "refused closed-0" in said and "offsets of 1 other partition" in said, said
+        assert "rejected the change for closed-0" in said and "offsets of 1 other partition" in said, said
         assert [committed(site, "g", topic, 1) for topic in ("open", "closed")] == [[0], [5]]
 
 

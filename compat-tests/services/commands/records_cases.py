@@ -129,7 +129,7 @@ def produce_lines(work: Path, _: Report) -> None:
             send(producer, b"a\n")
             until("the first line", lambda: ends(site, "typed") == [1])
             producer.send_signal(signal.SIGINT)
-            assert producer.wait(LIMIT_S) == 130 and b"1 record was stored" in line_of(producer.stderr)
+            assert producer.wait(LIMIT_S) == 130 and b"1 record was written" in line_of(producer.stderr)
 
 
 def produce_errors(work: Path, _: Report) -> None:
@@ -141,16 +141,17 @@ def produce_errors(work: Path, _: Report) -> None:
         site.allow("nobody", "WRITE", "TOPIC", "blind")
         for topic, user in (("small", "admin"), ("blind", "nobody")):
             said = site.ottla("produce", topic, user=user, given=numbered(500) + b"x" * 2000 + b"\nlater\n", code=1)
-            assert "line 501: " in said and "max.message.bytes" in said and "500 records were stored before" in said
+            assert "line 501: " in said and "max.message.bytes" in said and "500 records were written before" in said
             assert values(site, topic) == numbered(500).split()
         said = site.ottla("produce", "plain", "-K", ":", given=b"a:1\n\nb\nc:3\n", code=1)
-        assert 'line 3: it has no key separator ":". 1 record was stored before it' in said, said
+        assert 'line 3: key separator ":" not found. 1 record was written before this line' in said, said
         said = site.ottla("produce", "plain", "--json", given=b'{"value":2}\n{"value":3,"vale":1}\n', code=1)
         assert 'line 2: unknown field "vale"' in said, said
         assert values(site, "plain") == [b"1", b"2"]
         lines = b'{"key":1,"value":1}\n' * 6 + b'{"value":2}\n{"key":1,"value":3}\n'
         said = site.ottla("produce", "compacted", "--json", given=lines, code=1)
-        assert "line 7: " in said and "6 records were stored before it" in said and ends(site, "compacted") == [6], said
+        assert "line 7: " in said and "6 records were written before this line" in said, said
+        assert ends(site, "compacted") == [6], said
         said = site.ottla("produce", "plain", user="reader", given=b"a\n", code=1)
         assert "AUTHORIZATION_FAILED" in said and ends(site, "plain") == [2], said
         assert "has 1 partition" in site.ottla("produce", "plain", "--partition", "1", given=b"a\n", code=1)
@@ -209,7 +210,7 @@ def consume_ranges(work: Path, _: Report) -> None:
         write(site, "hours", [{"key": "k", "partition": 1, "timestamp": 1_000, "headers": [("a", b"1"), ("b", None)]}])
         assert read("-p", "1", "--last", "5", "--keys", "--headers", "--offsets", "--timestamps", "--separator", "|") \
             == "1970-01-01T00:00:01Z|1:0|a=1,b=null|k|null"
-        assert "no partition 2" in site.ottla("consume", "hours", "-p", "2", code=1)
+        assert "partition 2 does not exist" in site.ottla("consume", "hours", "-p", "2", code=1)
         assert "--from yesterday: expected" in site.ottla("consume", "hours", "--from", "yesterday", code=2)
         create(site, "ledger")
         producer = Producer({**site.kafka(), "transactional.id": "teller"})

@@ -42,9 +42,9 @@ def _consumer_is_led_to_its_rights(site: Site) -> None:
     settings = {**settings_of(site, "CN=audit,O=a b", "audit"), "group.id": "-audit $(x)"}
     consumer = Consumer({**settings, "auto.offset.reset": "earliest", "topic.metadata.refresh.interval.ms": 200})
     consumer.subscribe(["orders"])
-    _follow(site, refusal(site, client_id="audit", api="FindCoordinator"), "To let it consume in this group")
+    _follow(site, refusal(site, client_id="audit", api="FindCoordinator"), "To allow consuming in this group")
     assert consumer.list_topics("orders", LIMIT_S).topics["orders"].error
-    _follow(site, refusal(site, client_id="audit", api="Metadata"), "To let it consume")
+    _follow(site, refusal(site, client_id="audit", api="Metadata"), "To allow consuming")
     consumer.close()
     consumer = Consumer({**settings, "auto.offset.reset": "earliest", "group.protocol": "consumer"})
     consumer.subscribe(["orders"])
@@ -58,8 +58,8 @@ def _denial_is_removed(site: Site) -> None:
     batch = settings_of(site, "batch", "batch")
     assert produce(batch, "orders") == "TOPIC_AUTHORIZATION_FAILED"
     row = refusal(site, "--principal", "batch", api="Produce")
-    assert row["reason"].endswith("DENY Write on every topic that begins with ord for User:batch"), row
-    assert len(_follow(site, row, "To allow it")) == 1
+    assert row["reason"].endswith("DENY Write on every topic with prefix ord for User:batch"), row
+    assert len(_follow(site, row, "To allow this operation")) == 1
     assert not produce(batch, "orders")
 
 
@@ -69,13 +69,14 @@ def _logins_are_told_without_secrets(site: Site) -> None:
         login = {"sasl.mechanism": mechanism, "sasl.username": user, "sasl.password": secret}
         client = AdminClient({**site.kafka(), **login, "client.id": f"login-{number}", "log_level": 0})
         reason = refusal(site, client_id=f"login-{number}", error="SASL_AUTHENTICATION_FAILED")["reason"]
-        assert ("has no user" if number == 1 else f"as {user} failed: the password is wrong") in reason, reason
+        expected = "the user or token does not exist" if number == 1 else f"failed for user {user}: wrong password"
+        assert expected in reason, reason
         del client
     for user in ("nobody", "hunter4"):
         assert Web(site.url("rest"), basic(user, "hunter5"), site.authority).get("/topics").status == 401
-    assert refusal(site, "--principal", "User:nobody", api="HTTP")["reason"].endswith("the password is wrong")
+    assert refusal(site, "--principal", "User:nobody", api="HTTP")["reason"].endswith("wrong password")
     _send(site, b"\0\0\0\x0f\0nobody\0hunter6")
-    assert "does not speak TLS" in refusal(site, error="SSL_HANDSHAKE_FAILED")["reason"]
+    assert "is not using TLS" in refusal(site, error="SSL_HANDSHAKE_FAILED")["reason"]
     assert "hunter" not in site.ottla("refusals", "--json")
 
 
@@ -88,7 +89,7 @@ def refusals_of_rights(work: Path, _report: Report) -> None:
         _logins_are_told_without_secrets(site)
         stranger = AdminClient({**site.kafka("nobody"), "client.id": "stranger", "log_level": 0})
         assert not stranger.list_topics(timeout=LIMIT_S).topics
-        assert site.ottla("refusals", user="nobody").startswith("No such refusal"), "a filtered list is no refusal"
+        assert site.ottla("refusals", user="nobody").startswith("No matching rejected"), "a filtered list is no refusal"
         assert stranger.list_topics("orders", LIMIT_S).topics["orders"].error
         own = json.loads(site.ottla("refusals", "--json", user="nobody"))
         assert [row["client_id"] for row in own["refusals"]] == ["stranger"] and not own["is_everybodys"], own
@@ -113,7 +114,7 @@ def _producers_out_of_turn(site: Site) -> None:
     until("the next epoch", lambda: not second.register(address))
     assert first.deliver(address, "orders", 0, batches[1]) and first.end(address, True)
     assert "epoch 0 to orders-0" in refusal(site, api="Produce", error="INVALID_PRODUCER_EPOCH")["reason"]
-    assert "is fenced" in refusal(site, api="EndTxn")["reason"]
+    assert "was fenced" in refusal(site, api="EndTxn")["reason"]
 
 
 def refusals_of_requests(work: Path, _report: Report) -> None:
@@ -122,12 +123,12 @@ def refusals_of_requests(work: Path, _report: Report) -> None:
         _create(site, "orders")
         _create(site, "keyed", config={"cleanup.policy": "compact"})
         _send(site, struct.pack(">ihhih", 13, 0, 2, 1, 3) + b"old")
-        assert "version 2, and the broker serves versions 3 to" in refusal(site, client_id="old")["reason"]
+        assert "version 2, but the broker supports versions 3 to" in refusal(site, client_id="old")["reason"]
         _send(site, struct.pack(">ih", 1000001, 0))
         assert "1,000,001 bytes is too large" in refusal(site, api="Produce", error="REQUEST_TOO_LARGE")["reason"]
         with suppress(OSError), socket.create_connection((site.node().host, site.node().port), LIMIT_S) as plain:
             ssl.create_default_context().wrap_socket(plain, server_hostname="localhost")
-        assert "speaks TLS" in refusal(site, error="WRONG_PROTOCOL")["reason"]
+        assert "uses TLS" in refusal(site, error="WRONG_PROTOCOL")["reason"]
         assert produce(site.kafka(), "keyed") == "INVALID_RECORD"
         assert "cannot accept message without key" in refusal(site, "--topic", "keyed")["reason"]
         _producers_out_of_turn(site)
@@ -136,12 +137,12 @@ def refusals_of_requests(work: Path, _report: Report) -> None:
         greedy.produce("orders", bytes(50_000))
         assert greedy.flush(LIMIT_S) == 0
         row = refusal(site, client_id="greedy", error="THROTTLED")
-        assert row["reason"].startswith("The quota producer_byte_rate of the client id greedy is 1,000"), row
+        assert row["reason"].startswith("The producer_byte_rate quota for client ID greedy is 1,000"), row
         assert _follow(site, row, "To double the quota")[0].endswith("--client-id greedy producer_byte_rate=2000")
         heading, line = site.ottla("clients", "--topic", "orders").splitlines()
         assert heading.startswith("CLIENT ID") and line.startswith("greedy") and line.split()[-2:] == ["orders", "-"]
         assert json.loads(site.ottla("clients", "--topic", "orders", "--json"))["clients"][0]["throttled_ms"] > 0
-        assert "no topic order" in site.ottla("clients", "--topic", "order", code=1)
+        assert "topic order does not exist" in site.ottla("clients", "--topic", "order", code=1)
 
 
 def refusals_of_replicas(work: Path, _report: Report) -> None:
@@ -152,7 +153,7 @@ def refusals_of_replicas(work: Path, _report: Report) -> None:
         settings = {**site.kafka(), "retries": 0}
         until("the refusal", lambda: produce(settings, "ledger") == "NOT_ENOUGH_REPLICAS")
         reason = refusal(site, error="NOT_ENOUGH_REPLICAS")["reason"]
-        assert reason == "Only 2 of the 3 replicas of ledger-0 are in sync, and min.insync.replicas is 3", reason
+        assert reason == "Only 2 of 3 replicas of ledger-0 are in sync, but min.insync.replicas is 3", reason
 
 
 CASES = [refusals_of_rights, refusals_of_requests]

@@ -26,34 +26,36 @@ def check_keys(site: Site) -> None:
     """The hot key is named with its share and its partition, and cannot command the terminal."""
     partition = data_incidents.hot_key(site, "clicks", "big\x1b[2J")
     said = site.ottla("keys", "clicks")
-    sentence = f'The key "big\\u{{1b}}[2J" is hot: it has about 60 % of the records, all in partition {partition}.'
+    sentence = ('The key "big\\u{1b}[2J" is hot: it accounts for about 60 % of the records, '
+                f"all in partition {partition}.")
     assert said.startswith(sentence) and "\x1b" not in said, said
-    assert "This is a sample: 3,000 records from the 3,000 offsets of the last 5 min" in said, said
+    assert "Based on a sample of 3,000 records from the 3,000 offsets written in the last 5 min" in said, said
     found = json.loads(site.ottla("keys", "clicks", "--json"))
     assert [key["key"] for key in found["keys"] if key["is_hot"]] == ["big\x1b[2J"], found
     assert found["skew"]["partition"] == partition and found["skew"]["is_skewed"], found
-    assert "the topic missing does not exist" in site.ottla("keys", "missing", code=1)
+    assert "topic missing does not exist" in site.ottla("keys", "missing", code=1)
 
 
 def check_abort(site: Site) -> None:
     """A transaction that hangs is aborted only with --yes, and then its group goes on."""
     producer = str(data_incidents.hanging_transaction(site, "orders", "shipping"))
     said = site.ottla("transactions")
-    assert said.startswith(f'The transaction of producer {producer} hangs, and holds back the group "shipping"'), said
+    assert said.startswith(f'The transaction of producer {producer} is hanging and is blocking group "shipping"'), said
     assert f"ottla transactions abort --producer-id {producer}" in said, said
     assert "nothing was changed" in site.ottla("transactions", "abort", "--producer-id", producer, code=1)
-    assert "Aborted it in 1 partition" in site.ottla("transactions", "abort", "--producer-id", producer, "--yes")
+    said = site.ottla("transactions", "abort", "--producer-id", producer, "--yes")
+    assert "Aborted the transaction in 1 partition" in said
     assert data_incidents.read_committed(site, "orders", "shipping", 1) == [b"held"]
 
 
 def status_keys_and_transactions(work: Path, _report: Report) -> None:
     """One node is well; a hot key and a transaction that is left open are each explained by one command."""
     with Site(work, 1, data_incidents.UNVERIFIED) as site:
-        assert site.ottla("transactions") == "No transaction is open.\n"
+        assert site.ottla("transactions") == "No open transactions.\n"
         with data_incidents.open_transaction(site, "payments", "pay-1", "billing"):
             check_keys(site)
             check_abort(site)
-            status_until(site.bootstrap, 0, "The cluster is well: its node is up, and all 6 partitions are in sync.")
+            status_until(site.bootstrap, 0, "The cluster is healthy: its node is up, and all 6 partitions are in sync.")
             status = json.loads(site.ottla("status", "--json"))
             (node,) = status["nodes"]
             assert (status["grade"], status["topics"], status["quorum"]["leader"]) == ("well", 3, node["id"]), status
@@ -61,12 +63,12 @@ def status_keys_and_transactions(work: Path, _report: Report) -> None:
 
             until("the group that waits", lambda: "billing" in site.ottla("transactions", "list"))
             said = site.ottla("transactions", "--topic", "payments")
-            assert said.startswith('The transaction "pay-1" has been open for'), said
-            assert 'holds back the group "billing" in payments-0.' in said and "Its client is checkout" in said, said
+            assert said.startswith('Transaction "pay-1" has been open for'), said
+            assert 'is blocking group "billing" in payments-0.' in said and "Its client is checkout" in said, said
             (found,) = json.loads(site.ottla("transactions", "--json"))["transactions"]
             assert (found["timeout_ms"], found["partitions"][0]["first_offset"]) == (600_000, 2), found
             abort = ["transactions", "abort", "--producer-id", str(found["producer_id"]), "--yes"]
-            assert 'The transaction "pay-1" does not hang' in site.ottla(*abort, code=1)
+            assert 'Transaction "pay-1" is not hanging' in site.ottla(*abort, code=1)
         assert data_incidents.read_committed(site, "payments", "billing", 2) == [b"pending", b"held"]
 
 
@@ -77,13 +79,13 @@ def status_with_a_dedicated_controller(work: Path, _report: Report) -> None:
     with cluster:
         entry = cluster.node(2).bootstrap
         create = [os.environ["OTTLA_BIN"], "topics", "create", "orders", "--partitions", "3"]
-        status_until(entry, 0, "The cluster is well: all 4 nodes are up")
+        status_until(entry, 0, "The cluster is healthy: all 4 nodes are up")
         subprocess.run([*create, "--bootstrap-server", entry], check=True, capture_output=True, timeout=LIMIT_S)
         rows = [line.split() for line in status_until(entry, 0, "all 3 partitions are in sync").splitlines()]
         assert any(row[:1] == ["1"] and row[2:4] == ["controller", "up"] for row in rows), rows
         assert [row[1] for row in rows[-4:]] == ["leader", "observer", "observer", "observer"], rows
         cluster.node(4).kill()
-        said = status_until(entry, 3, "3 partitions are under-replicated, because node 4 is down.")
+        said = status_until(entry, 3, "3 partitions are under-replicated because node 4 is down.")
         assert "orders-0: 2 of 3 replicas in sync" in said and "not now" in said, said
         cluster.node(1).signal(signal.SIGSTOP)
         status_until(entry, 4, "The quorum is lost")

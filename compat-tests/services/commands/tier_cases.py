@@ -44,14 +44,14 @@ def status_of_the_tier(work: Path, _report: Report) -> None:
         assert 1 <= in_tier / (PARTITIONS * RECORDS * RECORD_BYTES) < 1.2, in_tier
 
         load.alter_topic(site.bootstrap, "orders", {"remote.log.copy.disable": "true", "local.retention.ms": "-2"})
-        until("uploads stop", lambda: row(status(site), "orders")[2:4] == ["read", "only"])
+        until("uploads stop", lambda: row(status(site), "orders")[2:3] == ["read-only"])
         tiered.fill(site.bootstrap, "orders")
         said = status(site, "--topic", "orders")
         assert row(said, "2")[:4] == ["2", "0", str(RECORDS), str(RECORDS)], said
         facts = tiered.status(site.bootstrap, "--topic", "orders")["partitions"]["2"]
         assert facts["local_bytes"] >= RECORDS * RECORD_BYTES and facts["lag_ms"] == 0, facts
-        assert "No leader of plain uses the tier" in status(site, "--topic", "plain")
-        assert "there is no topic missing" in site.ottla("status", "--topic", "missing", code=1)
+        assert "No leader of plain uses tiered storage" in status(site, "--topic", "plain")
+        assert "topic missing does not exist" in site.ottla("status", "--topic", "missing", code=1)
 
 
 def rights_to_see_the_tier(work: Path, _report: Report) -> None:

@@ -39,7 +39,7 @@ def users_and_roles(_work: Path, _report: Report) -> None:
         assert not _logs_in(user, SECRET)
         _create_role(tab, role, user)
         tab.press(f"User:{user}")
-        tab.shows(f"topics that begin with {MARKUP}", f"Role:{role}")
+        tab.shows(f"topics with prefix {MARKUP}", f"Role:{role}")
         tab.audit("user")
         tab.go("users")
         expect(tab.row(user)).to_contain_text(role)
@@ -62,7 +62,7 @@ def _create_role(tab: Tab, role: str, user: str) -> None:
     tab.page.get_by_role("radio", name="writer").check()
     with tab.refused(400):
         tab.press("Create")
-    tab.shows("The preset writer needs a prefix")
+    tab.shows("The writer preset requires a prefix")
     tab.fill({"Prefix": MARKUP})
     tab.audit("role-new")
     tab.press("Create")
@@ -71,7 +71,7 @@ def _create_role(tab: Tab, role: str, user: str) -> None:
         tab.fill({"New member": member})
         tab.press("Assign")
         tab.shows(f"Assigned role {role} to {principal}")
-    tab.shows("2 members", "no client has groups until")
+    tab.shows("2 members", "clients have no groups until")
     tab.audit("role")
 
 
@@ -102,7 +102,7 @@ def acl_pages(_work: Path, _report: Report) -> None:
             tab.page.get_by_label(operation, exact=True).check()
         with tab.refused(400):
             tab.press("Add")
-        tab.shows("A group has no operation write")
+        tab.shows("Operation write does not apply to a group")
         tab.audit("acl-new")
         tab.page.get_by_label("write", exact=True).uncheck()
         tab.press("Add")

@@ -34,7 +34,7 @@ def drain_and_run(work: Path, _report: Report) -> None:
         opens_with(tab, "balancing", "ottla drain 3 --remove")
 
         _drain(tab, 2)
-        tab.shows("Broker 2 keeps orders-")
+        tab.shows("Cannot move orders-", "off broker 2")
         tab.audit("balancing-stuck")
         tab.press("Cancel")
         tab.press("Cancel drain")
@@ -47,7 +47,7 @@ def drain_and_run(work: Path, _report: Report) -> None:
         tab.fill({"Minimum replication factor": "4"})
         with tab.refused(400):
             tab.press("Preview plan")
-        tab.shows("A replication factor of 4 needs as many brokers")
+        tab.shows("Replication factor 4 is too high")
         tab.fill({"Minimum replication factor": "3"})
         tab.press("Preview plan")
         expect(tab.row("Broker 3")).to_contain_text("0 → 6")
@@ -55,7 +55,7 @@ def drain_and_run(work: Path, _report: Report) -> None:
         tab.press("Start run")
         tab.shows("Balancing run started")
         opens_with(tab, "balancing", "Active reassignments")
-        tab.shows("A run of balancing is under way.", "6 replicas")
+        tab.shows("A balancing run is in progress.", "6 replicas")
         tab.audit("balancing-moving")
         tab.press("Cancel run")
         tab.shows("Balancing run stopped", "The cluster is unbalanced")

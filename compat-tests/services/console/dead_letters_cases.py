@@ -68,7 +68,7 @@ def redrive_by_hand(_work: Path, _report: Report) -> None:
         tab.fill({"Topic": "parked"})
         tab.press("Open")
         tab.press("Preview redrive")
-        tab.shows("60 records cannot be sent", "no header says where they come from")
+        tab.shows("60 records cannot be sent", "the headers do not identify the original topic")
         tab.fill({"Destination topic": "parcels"})
         leave(tab, "Update preview")
         tab.fill({"Rate limit": "2"})

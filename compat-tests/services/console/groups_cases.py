@@ -41,7 +41,7 @@ def groups_shown(_work: Path, _report: Report) -> None:
         tab.shows("The group has 1 member. Stop its consumers")
         expect(tab.page.get_by_role("button", name="Delete group")).to_have_count(0)
         for group, text in (("shown-new", "The group is caught up"), ("shown-app", "shown-orders:0,1,2"),
-                            ("shown-connect", "Kafka Connect has 1 worker")):
+                            ("shown-connect", "Kafka Connect cluster has 1 worker")):
             tab.go(group_page(group))
             tab.shows(text)
         tab.go("topics/shown-orders/activity")
@@ -58,7 +58,7 @@ def groups_reset(_work: Path, _report: Report) -> None:
     commit(nodes, group, "reset-orders", [4, 8])
     with Tab() as tab:
         tab.go(group_page(group))
-        tab.shows("The group has no members, and is 8 offsets")
+        tab.shows("The group has no members and is 8 offsets")
         tab.press("Reset offsets")
         tab.fill({"Reset to": "time", "Value": MARKUP})
         with tab.refused(400):
@@ -67,7 +67,7 @@ def groups_reset(_work: Path, _report: Report) -> None:
         expect(tab.page.get_by_label("Value", exact=True)).to_have_value(MARKUP)
         tab.fill({"Value": "2026-01-01T00:00:06Z"})
         tab.press("Preview")
-        tab.shows("The group will read 2 offsets again and skip 2 offsets")
+        tab.shows("The group will reprocess 2 offsets and skip 2 offsets")
         tab.audit("group-reset")
         commit(nodes, group, "reset-orders", [5, 8])
         with tab.refused(409):

@@ -42,14 +42,14 @@ def _begin(source: Site, site: Site, tab: Tab) -> None:
     tab.shows("No mirrors")
     for _ in range(2):
         _mirrors(site, "--create", "--mirror-config", str(source.client_properties()))
-    assert "1 of 3 topics did not appear.\n  taken: it is not copied" in _mirrors(site, "--start", code=1)
+    assert "1 of 3 topics did not appear.\n  taken: not copied" in _mirrors(site, "--start", code=1)
     until("the copy", lambda: _row(site, "orders") == ["MIRRORING", "5", "5", "0"])
     assert 'ottla_mirror_lag_records{mirror="old",topic="orders",partition="0"} 0\n' in _metrics(site)
     assert 'ottla_mirror_sync_errors{mirror="old",area="topics"} 1\n' in _metrics(site)
     assert "mirror" in site.ottla("produce", "orders", given=b"value\n", code=1)
     assert "secret" not in _mirrors(site, "--describe", "--json")
     tab.go("mirrors")
-    tab.shows("2 topics MIRRORING", "topic taken: it is not copied")
+    tab.shows("2 topics MIRRORING", "topic taken: not copied")
     tab.audit("mirrors")
     site.ottla("topics", "delete", "taken", "--yes")
     assert "3 topics MIRRORING" in _mirrors(site, "--start")
@@ -64,11 +64,11 @@ def _fail_and_recover(source: Site, site: Site, tab: Tab) -> None:
     source.admin().delete_records([TopicPartition("payments", 0, 3)])[TopicPartition("payments", 0)].result(LIMIT_S)
     _mirrors(site, "--resume")
     until("the failure", lambda: "1 topic FAILED" in _mirrors(site, "--list"))
-    assert "Mirroring has failed, in 1 partition" in _mirrors(site, "--describe", "--failed", code=1)
+    assert "Mirroring has failed in 1 partition" in _mirrors(site, "--describe", "--failed", code=1)
     until("the condition", lambda: 'ottla_health_condition{condition="mirror_failed"} 1' in _metrics(site))
     _hides_the_topic(site)
     waited = _mirrors(site, "--stop", "--topics", "payments", "--timeout", "3s", code=1)
-    assert "it has failed" in waited and "The stop goes on" in waited, waited
+    assert "mirroring failed" in waited and "The cutover continues" in waited, waited
     tab.go("mirrors")
     tab.shows("mirroring failed (1 partition)", "cutover is waiting")
     tab.audit("mirrors-failed")
@@ -82,7 +82,7 @@ def _hides_the_topic(site: Site) -> None:
     site.allow("nobody", "DESCRIBE", "CLUSTER")
     until("the failure", lambda: b"payments-0: " in site.web("console").get("/").body)
     console = site.web("console", user="nobody")
-    until("the right", lambda: b"a partition of a mirror has failed" in console.get("/").body)
+    until("the right", lambda: b"a mirrored partition has failed" in console.get("/").body)
     assert b"payments" not in console.get("/").body + console.get("/mirrors").body
 
 
@@ -92,14 +92,14 @@ def _stop(source: Site, site: Site, tab: Tab) -> None:
     assert "Nothing is left to stop" in _mirrors(site, "--stop", "--topics", "orders")
     assert "cannot be undone" in _mirrors(site, "--resume", "--topics", "orders", code=1)
     _write(source, "orders", 2)
-    late = "orders-0: offsets 5 to 6 reached the source after the stop"
+    late = "orders-0: offsets 5 to 6 reached the source after the cutover"
     tab.go("mirrors")
     tab.shows(late)
     tab.press("orders")
     expect(tab.row("reached the source")).to_contain_text("STOPPED")
     tab.audit("mirrors-topic")
     tab.go("mirrors")  # the page renews itself, and that of a topic goes with its mirror
-    assert "Records have reached the source after the stop" in _mirrors(site, "--describe", code=1)
+    assert "The source received records after the cutover" in _mirrors(site, "--describe", code=1)
     assert 'ottla_mirror_late_records{mirror="old",stop="drained"} 2\n' in _metrics(site)
     until("the alarm", lambda: late in site.web("console").get("/").body.decode())
     source.node().stop()

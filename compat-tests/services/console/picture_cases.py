@@ -36,7 +36,7 @@ def picture(work: Path, _report: Report) -> None:
             for reader in readers:
                 reader.consume(10_000, 0.05)
         with Tab(url=site.url("console") + "/", viewport={"width": 1360, "height": 950}) as tab:
-            tab.shows("The cluster is well", "Throughput")
+            tab.shows("The cluster is healthy", "Throughput")
             tab.page.screenshot(path=os.environ["OTTLA_PICTURE"])
 
 

@@ -20,18 +20,18 @@ def incident_missing_acl(_work: Path, _report: Report) -> None:
     _create("payments")
     checkout = settings_of(site(), "checkout", "checkout-service")
     assert produce(checkout, "payments") == "TOPIC_AUTHORIZATION_FAILED"
-    reason = "No ACL allows User:checkout the operation Describe on the topic payments."
+    reason = "No ACL grants User:checkout Describe permission on topic payments."
     mend = "ottla acls add --principal User:checkout --operation write --topic payments"
     printed = site().ottla("refusals", "--topic", "payments")
-    assert printed.startswith(reason) and f"  To let it produce:\n    {mend}\n" in printed, printed
-    assert "User:checkout, client id checkout-service, from 127." in printed, printed
+    assert printed.startswith(reason) and f"  To allow producing:\n    {mend}\n" in printed, printed
+    assert "User:checkout, client ID checkout-service, from 127." in printed, printed
     hostile = AdminClient(settings_of(site(), MARKUP, MARKUP))
     assert hostile.list_topics(MARKUP, LIMIT_S).topics[MARKUP].error
     with Tab() as tab:
         tab.go("refusals")
-        tab.shows(f"No ACL allows User:{MARKUP} the operation Describe on the topic {MARKUP}")
+        tab.shows(f"No ACL grants User:{MARKUP} Describe permission on topic {MARKUP}")
         row = tab.row(reason)
-        assert row.locator(".remedy", has_text="To let it produce").locator("code").inner_text() == mend
+        assert row.locator(".remedy", has_text="To allow producing").locator("code").inner_text() == mend
         tab.audit("refusals")
         paste(site(), mend)
         until("the record", lambda: not produce(checkout, "payments"))
@@ -50,8 +50,8 @@ def incident_record_too_large(_work: Path, _report: Report) -> None:
     _create("thumbnails", config={"max.message.bytes": "1000"})
     uploader, value = {**site().kafka(), "client.id": "uploader"}, bytes(3000)
     assert produce(uploader, "thumbnails", value) == "MSG_SIZE_TOO_LARGE"
-    reason = ("A batch of 3,070 bytes with 1 record is too large for the topic thumbnails, "
-              "whose max.message.bytes is 1,000.")
+    reason = ("A batch of 3,070 bytes with 1 record is too large for topic thumbnails, "
+              "where max.message.bytes is 1,000.")
     mend = "ottla configs set --topic thumbnails max.message.bytes=4096"
     printed = site().ottla("refusals", "--client-id", "uploader")
     assert printed.startswith(reason) and f"    {mend}\n" in printed and "MESSAGE_TOO_LARGE, 1 time" in printed, printed

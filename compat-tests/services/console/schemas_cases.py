@@ -48,7 +48,7 @@ def schema_versions(_work: Path, _report: Report) -> None:
         tab.shows("No subjects to show")
         with tab.refused(403):
             tab.go("schemas/subject?name=customers-value")
-        tab.shows("it needs Describe on topic 'customers'")
+        tab.shows("requires Describe on topic 'customers'")
 
 
 def no_schemas(work: Path, _report: Report) -> None:

@@ -24,19 +24,20 @@ def hot_key_and_open_transaction(_work: Path, _report: Report) -> None:
     """Each incident is explained by one page, and the overview has the three nodes with their quorum."""
     with data_incidents.open_transaction(site(), "transfers", f"pay{MARKUP}", f"billing{MARKUP}"), Tab() as tab:
         partition = data_incidents.hot_key(site(), "clicks", MARKUP)
-        opens_with(tab, "", "The cluster is well: all 3 nodes are up")
+        opens_with(tab, "", "The cluster is healthy: all 3 nodes are up")
         expect(tab.page.get_by_role("region", name="Disks").get_by_role("row")).to_have_count(4)
         expect(tab.page.get_by_role("region", name="Quorum").get_by_text("voter")).to_have_count(2)
         tab.audit("overview")
 
         tab.go("topics/clicks/activity")
-        tab.shows(f"is hot: it has about 60 % of the records, all in partition {partition}", "This is a sample")
+        tab.shows(f"is hot: it accounts for about 60 % of the records, all in partition {partition}",
+                  "Based on a sample")
         expect(tab.page.get_by_role("region", name="Most frequent keys")).to_contain_text(f"{MARKUP} hot")
         tab.audit("hot-key")
 
-        held = f'holds back the group "billing{MARKUP}" in transfers-0'
+        held = f'is blocking group "billing{MARKUP}" in transfers-0'
         opens_with(tab, "transactions", held)
-        tab.shows(f'The transaction "pay{MARKUP}" has been open for', "its coordinator aborts it in about 9 min")
+        tab.shows(f'Transaction "pay{MARKUP}" has been open for', "the coordinator will abort it in about 9 min")
         tab.shows("Client: checkout (User:admin at 127.0.0.1)")
         expect(tab.row("transfers-0")).to_contain_text("Ongoing")
         expect(tab.page.get_by_role("link", name="Abort…")).to_have_count(0)
@@ -55,18 +56,18 @@ def hot_key_and_open_transaction(_work: Path, _report: Report) -> None:
 def hanging_transaction(work: Path, _report: Report) -> None:
     """An empty cluster says what to do. A transaction that hangs is aborted after a preview, and its group goes on."""
     with Site(work, 1, data_incidents.UNVERIFIED) as own, Tab(None, own.url("console") + "/") as tab:
-        opens_with(tab, "", "The cluster is well: its node is up")
+        opens_with(tab, "", "The cluster is healthy: its node is up")
         tab.shows("The cluster has no topics yet", f"ottla produce orders --bootstrap-server {own.bootstrap}")
         tab.audit("overview-empty")
         tab.go("transactions")
-        tab.shows("No transaction is open")
+        tab.shows("No open transactions")
         producer = data_incidents.hanging_transaction(own, "orders", "shipping")
-        opens_with(tab, "transactions", f'producer {producer} hangs, and holds back the group "shipping" in orders-0')
+        opens_with(tab, "transactions", f'producer {producer} is hanging and is blocking group "shipping" in orders-0')
         tab.press("Abort…")
         tab.shows("An abort marker will be written to 1 partition")
         tab.audit("transaction-abort")
         tab.press("Abort transaction")
-        tab.shows(f"Aborted the transaction of producer {producer} in 1 partition", "No transaction is open")
+        tab.shows(f"Aborted the transaction of producer {producer} in 1 partition", "No open transactions")
         assert data_incidents.read_committed(own, "orders", "shipping", 1) == [b"held"]
 
 
@@ -91,12 +92,12 @@ def overview_in_trouble(work: Path, _report: Report) -> None:
         tab.audit("overview-graphs")
 
         own.node(3).signal(signal.SIGSTOP)
-        opens_with(tab, "", "are under-replicated, because node 3 is down")
+        opens_with(tab, "", "are under-replicated because node 3 is down")
         expect(tab.page.get_by_role("region", name="Quorum")).to_contain_text("no response")
         tab.audit("overview-degraded")
         own.node(2).kill()
         opens_with(tab, "", "The quorum is lost")
-        expect(tab.row(own.node(2).bootstrap)).to_contain_text("no answer")
+        expect(tab.row(own.node(2).bootstrap)).to_contain_text("unresponsive")
         expect(tab.row(own.node(3).bootstrap)).to_contain_text("broker, controller")
         tab.audit("overview-impaired")
 

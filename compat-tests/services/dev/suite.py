@@ -170,14 +170,14 @@ def wrong_orders(work: Path, _: Report) -> None:
     with dev(work, "t") as broker:
         faults = broker.addresses["faults_url"] + "/faults"
         for route, body, status, said in [
-            ("error", {"api": "Prodce", "error": 6}, 400, "the nearest is Produce"),
+            ("error", {"api": "Prodce", "error": 6}, 400, "the closest match is Produce"),
             ("error", {"api": "Produce"}, 400, "`error`"),
             ("drop", {"api": "Produce", "times": 2}, 400, "times"),
             ("drop", {"api": "Produce", "count": 0}, 400, "count"),
             ("delay", {"api": "Produce", "ms": 5, "topic": "t"}, 400, "`topic`"),
             ("stop-node", {"node": 2}, 400, "the only node is 1"),
             ("move-leader", {"topic": "t"}, 400, "--nodes 3"),
-            ("move-leader", {"topic": "u"}, 400, "no partition u-0"),
+            ("move-leader", {"topic": "u"}, 400, "partition u-0 does not exist"),
             ("explode", {}, 404, "fill-disk"),
         ]:
             found, text = http("POST", f"{faults}/{route}", body)
@@ -197,7 +197,7 @@ def ordinary_broker(work: Path, _: Report) -> None:
         for port in ports.values():
             assert http("GET", f"http://127.0.0.1:{port}/faults")[0] == 404
             done = ottla(work, "fault", "--url", f"http://127.0.0.1:{port}", "fill-disk")
-            assert done.returncode == 1 and "Only `ottla dev` takes faults" in done.stderr, done.stderr
+            assert done.returncode == 1 and "Only `ottla dev` supports fault injection" in done.stderr, done.stderr
 
 
 CASES = [services, endings, wrong_starts, errors, late_and_lost_answers, one_node, three_nodes, forwarded_requests,

@@ -51,7 +51,7 @@ def test_pages_of_groups_span_the_coordinators(tmp_path: Path) -> None:
         assert shown(site, "page=99") == (list(range(300, 320)), "301–320 of 320")
         assert shown(site, "q=GROUP-0001&sort=-group") == (list(range(199, 149, -1)), "1–50 of 100")
         assert shown(site, "q=nothing") == ([], "")
-        assert shown(site, "groups-that-read-it.page=3", "/topics/t/delete")[0] == list(range(100, 150))
+        assert shown(site, "consumer-groups.page=3", "/topics/t/delete")[0] == list(range(100, 150))
 
 
 def test_a_hundred_thousand_groups(tmp_path: Path) -> None:

@@ -69,7 +69,7 @@ def mistakes(site: Site) -> None:
         assert said in schemas(url, *words, code=code, data=data)[1], words
     assert "hidden" not in schemas(url.replace("//", "//a:hidden@"), "list", code=2)[1]
     schemas(url.removeprefix("http://"), "list", code=2)
-    assert "not that of a schema registry" in schemas(f"http://127.0.0.1:{site.node().second_port}", "list", code=3)[1]
+    assert "not from a schema registry" in schemas(f"http://127.0.0.1:{site.node().second_port}", "list", code=3)[1]
     with socket.socket() as closed:
         closed.bind(("127.0.0.1", 0))
         schemas(f"http://127.0.0.1:{closed.getsockname()[1]}", "list", code=3)
