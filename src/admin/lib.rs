@@ -1,11 +1,22 @@
-//! What a broker knows beyond Kafka's APIs: the questions, and the answers of one node. Pure.
+//! Request and response types of Ottla's admin API, which provides diagnostics and commands that Kafka's APIs lack.
+//! Pure.
 //!
-//! A question travels as JSON in a private API, which passes dispatch and the authorizer as any other does. The
-//! commands and the console ask every node through `ottla_client`, and join the answers.
+//! Requests are sent as JSON in a private API, and pass through dispatch and the authorizer like any other request.
+//! Each response describes one node. The CLI and the console query every node through `ottla_client` and merge the
+//! responses.
 //!
-//! Invariants: nodes of different releases understand each other, so a field is never renamed, and one that is added
-//! has a default. A question changes nothing, but for the orders of `damage`, `mirrors` and `orders`.
-//! Every answer is bounded.
+//! Main modules:
+//! * `framing`: the wire format of the private API.
+//! * `nodes`, `clients`, `groups`, `transactions`, `loads`, `refusals`: diagnostics.
+//! * `balancing`, `tier`, `upgrade`, `roles`: the status of those features.
+//! * `damage`, `mirrors`, `orders`: commands to skip corrupt records, control mirrors, and start erasure and key jobs.
+//!
+//! Invariants:
+//! * Nodes of different versions interoperate: a field is never renamed, and every new field has a default.
+//! * Requests are read-only, except for the commands in `damage`, `mirrors` and `orders`.
+//! * The size of every response is bounded.
+//!
+//! Test suites in `compat-tests`: `operations-fuzzer`, `commands`, `console`, `public-api`.
 
 pub mod balancing;
 pub mod clients;

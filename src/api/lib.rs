@@ -1,18 +1,24 @@
-//! The APIs of the broker: one row per API, one file per handler, and the path between them.
+//! Kafka request handling: the table of supported APIs, dispatch, and one handler file per API in `handlers`. `admin`
+//! serves Ottla's admin API.
 //!
-//! The path of a request:
-//! 1. `network::connection` has a whole frame and awaits [`dispatch::dispatch`];
-//! 2. the header is read, [`table`] has the row of its key, and the row must serve its version;
-//! 3. `wire::guard` walks the body along its shape, then the protocol crate decodes it (record bytes stay slices);
-//! 4. what the client is not allowed to use is taken out and refused ([`authorizer`], `denials`);
-//! 5. the row's handler runs: whatever must happen in the order of the connection is done when it returns;
-//! 6. its [`Reply`] holds the answer, or a future that completes while later requests are handled;
-//! 7. the response is encoded, a client above a quota is throttled ([`throttling`]), and the connection writes
-//!    responses in the order of their requests.
+//! A request is processed in these steps:
+//! 1. `network::connection` reads a complete frame and awaits [`dispatch::dispatch`].
+//! 2. The header is decoded and its API key is looked up in [`table`], which must support the request's version.
+//! 3. `wire::guard` validates the lengths in the body, and the protocol crate decodes it. Record bytes are not copied.
+//! 4. Resources that the client is not authorized to use are removed and denied ([`authorizer`], `denials`).
+//! 5. The handler runs. Any work that must follow the connection's request order is complete when it returns.
+//! 6. The handler's [`Reply`] holds the response, or a future that completes while later requests are handled.
+//! 7. The response is encoded, and a client that exceeds a quota is throttled ([`throttling`]). The connection writes
+//!    responses in request order.
 //!
-//! Invariants: a key or version without a row, or a body that does not fit its shape, closes the connection without an
-//! answer, as in Kafka. Handlers translate and leave state and tasks to the engines of [`ottla_broker`]; they never
-//! import each other.
+//! Invariants:
+//! * As in Kafka, an unsupported API key or version, or a malformed body, closes the connection without a response.
+//! * Handlers only translate requests and responses. State and background tasks belong to the engines of
+//!   [`ottla_broker`].
+//! * Handlers never import each other.
+//!
+//! Test suites in `compat-tests`: `java`, `python-confluent`, `franz-go`, `feature-gate`, `tools`, `kafka-tests`,
+//! `http-limits`.
 
 mod acl_views;
 mod admin;

@@ -1,7 +1,19 @@
-//! The engines of a broker: the parts that keep state or run tasks between requests.
+//! The broker's engines: components that keep state or run background tasks between requests.
 //!
-//! Invariants: an engine owns its state and holds only the [`BrokerHandles`] that it needs. No engine knows a request's
-//! context or a client's connection: `ottla-api` decodes and authorises a request, and then calls an engine.
+//! Main modules:
+//! * `authorizer`, `acl_authorizer`, `logins`: authorization, and the state shared by authentications.
+//! * `quotas`, `fetch_session`, `telemetry`: client quotas, incremental fetch sessions and client metrics.
+//! * `transactions`, `share`: the parts of transactions and share groups that span partitions and brokers.
+//! * `journal`, `internal_topics`: the coordinators' access to their logs, and automatic topic creation.
+//! * `facts`: diagnostics for the admin API.
+//!
+//! Invariants:
+//! * An engine owns its state and holds only the [`BrokerHandles`] that it needs.
+//! * No engine sees a request context or a client connection. `ottla-api` decodes and authorizes a request, and then
+//!   calls an engine.
+//!
+//! Main test suites: `java`, `python-confluent`, `franz-go`, `mirror`, `kafka-tests`, `transactions`, `gaps`.
+//! `compat-tests/run.py --list --for src/broker` lists all of them.
 
 pub mod acl_authorizer;
 pub mod admin_log;

@@ -1,20 +1,23 @@
-//! Ottla's one Kafka client: for its commands, for services inside the broker, and for requests between brokers. It
-//! works with Apache Kafka 2.4 and later as well as with Ottla.
+//! Ottla's only Kafka client. It is used by the CLI, by services inside the broker and for requests between brokers. It
+//! works with Ottla and with Apache Kafka 2.4 and later.
 //!
 //! ```text
-//!  consumer                              a member of a group, with its positions
-//!  topic_reader                          many partitions without a group, as fast as they come
-//!  producer  fetcher  offsets  admin     the calls
-//!  leaders   placement                   one request to each leader of many partitions; the partition of a key
-//!  client                                sends a request to a destination, and retries by one policy (retry)
-//!  routes    metadata  rotation          which broker that is: from Metadata requests, or from a broker's own image
-//!  versions                              which version that broker serves
-//!  transport network  login              how the bytes get there: over a connection, or through a broker's dispatch
+//!  consumer                              a group consumer and its positions
+//!  topic_reader                          reads many partitions at full speed, without a group
+//!  producer  fetcher  offsets  admin     the client operations
+//!  leaders   placement                   groups partitions into one request per leader; maps keys to partitions
+//!  client                                sends a request to a destination, with one retry policy (retry)
+//!  routes    metadata  rotation          finds the broker, from Metadata responses or a broker's own metadata image
+//!  versions                              negotiates API versions
+//!  transport network  login              sends the bytes over a connection or through in-process dispatch
 //! ```
 //!
-//! Invariants: every request has a timeout. Time and randomness come from `Env`, and no hash map is iterated, so the
-//! client runs in the simulation. Only a [`GroupConsumer`] joins a group, and only it and a [`TopicReader`] have
-//! tasks.
+//! Invariants:
+//! * Every request has a timeout.
+//! * Time and randomness come from `Env`, and no hash map is iterated, so the client runs in the simulation.
+//! * Only a [`GroupConsumer`] joins a group. Only it and a [`TopicReader`] run background tasks.
+//!
+//! Test suites in `compat-tests`: `mirroring`, `rest`, `commands`, `public-api`.
 
 mod admin;
 mod browsing;

@@ -1,22 +1,28 @@
-//! Settings: Kafka's names, types and defaults in one table, and the layers that override it.
+//! Configuration: one table with Kafka's setting names, types and defaults, and the layers that override the defaults.
 //!
-//! A [`Config`] is an immutable snapshot. [`Config::load`] makes the first from file, environment and command line;
-//! [`Config::with_dynamic`] makes the next whenever the dynamic settings in the metadata change. Callers read typed
-//! fields, `config.broker().num_partitions` or `config.topic(&overrides).retention_ms`, and never a text by its name.
+//! A [`Config`] is an immutable snapshot. [`Config::load`] creates the first one from the configuration file, the
+//! environment and the command line. [`Config::with_dynamic`] creates a new one whenever the dynamic settings in the
+//! cluster metadata change. Callers read typed fields, such as `config.broker().num_partitions` or
+//! `config.topic(&overrides).retention_ms`, and never look up strings by name.
 //!
-//! * `table` has one row per key and makes [`BrokerSettings`] and [`TopicSettings`] from it; `rules` are the checks
-//!   that need a function, `value` and `typed` the types.
-//! * `encoding`, `properties` and `env_vars` read the static sources; `layers` puts them over each other;
-//!   `origins` remembers where each was written. `providers`, `bitnami`, `registry_variables` and `java_options` add
-//!   what stands elsewhere. `unknown` warns of keys that are not in the table.
-//! * `startup`, `group_limits` and `listeners` refuse what does not fit together, `honoured_values` what only Java
-//!   could do.
-//! * `client` is the file of a command; `java_pattern` reads regular expressions as Java does.
-//! * `topics`, `tiering`, `groups`, `subscriptions` and `dynamic` are the settings that change while running;
-//!   `describe` is DescribeConfigs, `manual` the documentation.
+//! Main modules:
+//! * `table` has one row per setting, and generates [`BrokerSettings`] and [`TopicSettings`]. `rules` has the
+//!   validators that need a function, and `value` and `typed` have the value types.
+//! * `encoding`, `properties` and `env_vars` read the static sources. `layers` merges them by precedence, and `origins`
+//!   records where each value was set. `providers`, `bitnami`, `registry_variables` and `java_options` add values from
+//!   other sources. `unknown` warns about unknown settings.
+//! * `startup`, `group_limits` and `listeners` reject inconsistent combinations. `honoured_values` rejects values that
+//!   require a JVM.
+//! * `client` reads the client configuration file of a command. `java_pattern` parses Java regular expressions.
+//! * `topics`, `tiering`, `groups`, `subscriptions` and `dynamic` handle settings that can change at runtime.
+//! * `describe` implements DescribeConfigs, and `manual` generates the configuration reference.
 //!
-//! Invariants: everything here is pure: files, environment and command line arrive as texts. Metadata is not known
-//! here; it hands over its overrides as plain maps. Sentences that clients see are Kafka's.
+//! Invariants:
+//! * All code is pure: file contents, the environment and the command line are passed in as strings.
+//! * The crate does not depend on cluster metadata. Dynamic overrides are passed in as plain maps.
+//! * Error messages that clients see match Kafka's.
+//!
+//! Test suites in `compat-tests`: `smoke`, `public-api`, `tools`.
 
 mod bitnami;
 mod client;

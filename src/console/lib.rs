@@ -1,14 +1,19 @@
-//! The web console: HTML that the broker renders, with one style sheet and one script of its own.
+//! The web console: server-rendered HTML with one style sheet and one script.
 //!
 //! ```text
-//!  console   takes a request: files, the login, or the row of a page
-//!  pages     one file or folder for each entry of the menu, with its routes
-//!  kit       what pages are made of: the visit, links, the frame, tables, forms, charts
+//!  console   routes a request to a static file, the login or a page
+//!  pages     one file or directory per menu entry, with its routes
+//!  kit       shared components: request context, links, page layout, tables, forms, charts
 //! ```
 //!
-//! Invariants: a page reaches the cluster only as its caller, so the console has no rights of its own. GET changes
-//! nothing. No text is put into a page unescaped. Every view has a URL, and works without the script, except those that
-//! follow a topic. Nothing is loaded from elsewhere.
+//! Invariants:
+//! * A page accesses the cluster only as the logged-in user, so the console has no permissions of its own.
+//! * GET requests change nothing.
+//! * All text is escaped before it is put into a page.
+//! * Every view has a URL and works without JavaScript, except the views that follow a topic live.
+//! * No resource is loaded from another origin.
+//!
+//! Test suites in `compat-tests`: `smoke`, `console`, `public-api`.
 
 mod assets;
 mod console;

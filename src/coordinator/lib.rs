@@ -1,35 +1,44 @@
-//! Coordinators: replicated state machines whose logs are partitions of internal topics.
+//! The group, transaction and share coordinators: replicated state machines whose logs are partitions of internal
+//! topics.
 //!
-//! The leader of a partition of an internal topic owns its *shard*: some of the groups or transactions. A
-//! shard is a plain value that decides; the runtime around it is an actor that appends, replays and releases:
+//! The leader of such a partition owns its *shard*, which holds a subset of the groups or transactions. The partition's
+//! log is the shard's *journal*. A shard is a plain value that makes decisions. The runtime around it is an actor that
+//! appends records, replays them and releases responses:
 //!
 //! ```text
-//!  request ──► decide(&state, request) ──► Decision { records, next, answers, timers }    pure; may refuse
+//!  request ──► decide(&state, request) ──► Decision { records, next, answers, timers }    pure; may reject
 //!            │ records
 //!            ▼
-//!          append as one batch to the journal       refused: the whole decision is dropped, and the request refused
+//!          append to the journal as one batch       if rejected, the decision is discarded and the request fails
 //!            │ offsets assigned
 //!            ▼
-//!          replay(records) · adopt(next) · set timers      the only writers of state; replay is also how it is loaded
-//!            │ answers, parked at the offset last appended
+//!          replay(records) · adopt(next) · set timers      the only writers of state; replay also loads it
+//!            │ responses, deferred until the last appended offset
 //!            ▼
-//!          release the answers once the journal's commit point has passed that offset
+//!          release the responses once the journal's commit point has passed that offset
 //! ```
 //!
-//! * The next request is decided as soon as the records of the last one are replayed. State may therefore run ahead of
-//!   the commit point; answers never do.
-//! * A read is a decision without records. Its answer, too, waits until everything appended before it is committed, so
-//!   that it cannot show what a new leader may not have.
-//! * A transaction marker takes the same way: it is appended behind what was decided, replayed, and answered when it is
-//!   committed.
-//! * Nothing is ever undone. An append refuses before it assigns an offset, or it holds. A shard that loses its journal
-//!   is dropped with its soft state, its waiting requests are answered with `NotCoordinator`, and the next leader loads
-//!   the journal.
+//! Main modules:
+//! * [`shard`] defines the state machine interface, and [`runtime`] the actor. `load` replays the journal before a
+//!   shard serves requests, and [`registry`] tracks the shards on this broker.
+//! * [`group`], [`transaction`] and [`share`] are the state machines of `__consumer_offsets`, `__transaction_state` and
+//!   `__share_group_state`.
+//! * `message` defines the record format, and `requests` the table of requests. `pattern` parses clients' regular
+//!   expressions.
 //!
-//! [`shard`] holds the interface of a state machine, [`runtime`] the actor, `load` what happens before it serves,
-//! `message` the format of records, `requests` the table of requests, [`registry`]
-//! the shards on this broker, [`group`] the state machine of `__consumer_offsets`, [`transaction`] that of
-//! `__transaction_state`, and [`share`] that of `__share_group_state`. `pattern` reads clients' regular expressions.
+//! Invariants:
+//! * The next request is decided as soon as the previous request's records are replayed. State may therefore be ahead
+//!   of the commit point, but responses never are.
+//! * A read is a decision without records. Its response also waits until all earlier appends are committed, so it
+//!   cannot expose state that a new leader may lack.
+//! * A transaction marker follows the same path: it is appended after earlier decisions, replayed, and acknowledged
+//!   once it is committed.
+//! * Nothing is rolled back. An append either is rejected before an offset is assigned, or stands. A shard that loses
+//!   its journal is dropped along with its in-memory state, its pending requests fail with `NotCoordinator`, and the
+//!   next leader loads the journal.
+//!
+//! Main test suites: `java`, `transactions`, `streams`, `share`, `coordinators`.
+//! `compat-tests/run.py --list --for src/coordinator` lists all of them.
 
 pub mod group;
 #[cfg(test)]

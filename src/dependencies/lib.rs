@@ -1,4 +1,7 @@
-//! No code: this crate depends on every outside crate of the workspace, and the tests of every crate depend on it.
+//! A crate without code that depends on every third-party crate in the workspace. The tests of every crate depend on
+//! it.
 //!
-//! Cargo chooses the features of outside crates by the packages on its command line. Without this crate, the tests of
-//! each package would compile tokio, RocksDB and the rest again, with other features.
+//! Cargo selects the features of third-party crates from the packages on its command line. Without this crate, each
+//! package's tests would recompile tokio, RocksDB and the other dependencies with different features.
+//!
+//! `ottla-tidy` checks that the list of dependencies is complete.

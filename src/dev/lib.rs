@@ -1,7 +1,17 @@
-//! `ottla dev`: a throw-away cluster in one process, and the faults that a test can order for it.
+//! `ottla dev`: a temporary cluster in one process, with an HTTP API through which tests inject faults.
 //!
-//! Invariants: everything listens on 127.0.0.1. The nodes are ordinary brokers; no other broker has the port of faults.
-//! The data directory is removed after the last node has ended, however the start or the run ends.
+//! Main modules:
+//! * `plan` derives each node's ports and settings from the command-line options.
+//! * `cluster` and `node` start and stop the nodes.
+//! * `routes` and `orders` implement the fault injection API.
+//! * `directory` manages the temporary data directory, and `parent` detects that the parent process has exited.
+//!
+//! Invariants:
+//! * Everything listens on 127.0.0.1.
+//! * The nodes are ordinary brokers. No broker outside `ottla dev` has the fault injection API.
+//! * The data directory is removed after the last node has stopped, even if startup or the run fails.
+//!
+//! Test suites in `compat-tests`: `dev`, `public-api`, `fixtures`.
 
 mod cluster;
 mod directory;

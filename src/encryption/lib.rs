@@ -1,7 +1,18 @@
-//! The keys of encryption at rest: root keys, which stay outside; data keys, which they wrap; and a node's key ring.
+//! Key management for encryption at rest. Root keys are stored outside Ottla, and wrap the data keys in each node's key
+//! ring.
 //!
-//! Invariants: a key leaves this crate only wrapped, and no error or `Debug` shows one. No key encrypts anything before
-//! it is on disk. No nonce is used twice, whatever happens to the disks, because nothing that is stored decides one.
+//! Main modules:
+//! * `root_source` and `root_keys` load the root keys.
+//! * `data_key` encrypts data with AES-256-GCM.
+//! * `key_ring` and `ring_file` hold and store a node's keys.
+//! * `encrypted_store` encrypts the values of the metadata store.
+//!
+//! Invariants:
+//! * A key leaves this crate only in wrapped form. No error message or `Debug` output contains a key.
+//! * No key is used for encryption before it is on disk.
+//! * No nonce is reused, whatever happens to the disks, because no nonce is derived from stored state.
+//!
+//! Test suites in `compat-tests`: `erasure`, `encryption`.
 
 mod data_key;
 mod encrypted_store;

@@ -1,11 +1,17 @@
-//! The task that carries out orders on one node, and encrypts the records that a topic already has (decision 31).
+//! The background task that runs erasure and key jobs on one node, and encrypts a topic's existing records (decision
+//! 31). The code calls a job an *order*.
 //!
-//! It works in rounds. Each log that needs a pass gets a turn (`passes`). For the topics whose logs are all through,
-//! the data directories are purged, retired keys leave the ring, and the orders are reported (`duties`).
+//! In each iteration, `passes` gives a turn to every log that needs rewriting. Once all logs of a topic are rewritten,
+//! `duties` purges the data directories, removes retired keys from the key ring and reports the jobs to the controller.
 //!
-//! Invariants: a key is destroyed only after every log here has stopped needing it, and an order is reported only after
-//! all of that is on disk. The task keeps nothing of its own: after a restart, the logs' rows and the reports in the
-//! image say what is left, and every step may be repeated. Without orders and encryption it only watches the image.
+//! Invariants:
+//! * A key is destroyed only after no log on this node needs it. A job is reported only after all of its work is on
+//!   disk.
+//! * The task keeps no state of its own. After a restart, the logs' progress rows and the reports in the metadata image
+//!   determine the remaining work, and every step is idempotent.
+//! * Without jobs and encryption, the task only watches the metadata image.
+//!
+//! Test suite in `compat-tests`: `erasure`.
 
 mod duties;
 mod passes;

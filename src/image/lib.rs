@@ -1,9 +1,21 @@
-//! The cluster as the metadata log describes it: immutable, structurally shared, and rebuilt by replay alone.
+//! The metadata image: an immutable, structurally shared snapshot of the cluster's state, built only by replaying the
+//! metadata log. Pure.
 //!
-//! Invariants: the same records give the same image, on every node and after every restart; an old image is never
-//! changed by a newer one; iteration is in the order of names and ids. A record that does not fit was not decided from
-//! this image: the node that finds one is no longer like the others and must stop. The image knows nothing of the rules
-//! by which the controller decides. Pure.
+//! Main modules:
+//! * `record` and `cluster_record` define the metadata records, and `fields` their encoding.
+//! * `brokers`, `topics`, `partitions`, `settings` and `features` hold the core cluster state.
+//! * `acls`, `credentials`, `tokens` and `client_quotas` hold access control and quotas.
+//! * `tier` holds the manifest of tiered storage, and `orders` the erasure and key jobs.
+//!
+//! Invariants:
+//! * The same records produce the same image, on every node and after every restart.
+//! * Creating a new image never changes an older one.
+//! * Iteration is ordered by name or ID.
+//! * A record that cannot be applied was not decided from this image. A node that encounters one has diverged from the
+//!   cluster and must stop.
+//! * The image does not depend on the controller's decision rules.
+//!
+//! Test suites in `compat-tests`: `cluster`, `feature-gate`, `upgrade`.
 
 pub mod acls;
 pub mod balancing;

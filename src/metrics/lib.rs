@@ -1,6 +1,10 @@
-//! What an operator watches, each thing once: metrics, conditions of health, alerts and the panels of the dashboard.
+//! Definitions of metrics (`table`), health conditions (`conditions`), alerts (`alerts`) and dashboard panels
+//! (`dashboard`). `histogram` counts durations in buckets.
 //!
-//! The exporter, `/health/ready`, the pages in `docs/` and the files for Prometheus and Grafana all read these tables.
+//! Invariant: each item is defined once. The exporter, `/health/ready`, the manual, and the Prometheus and Grafana
+//! files all derive from these tables.
+//!
+//! Test suites in `compat-tests`: `monitoring`, `smoke`, `public-api`.
 
 mod alerts;
 mod conditions;

@@ -1,7 +1,16 @@
-//! The metrics listener: `/metrics` for Prometheus, and the pages below `/health`. Plain HTTP/1.1, read-only.
-//! The same health, and the last hour of this node, also answer the inquiry about its state (`node_report`).
+//! The metrics listener, which serves `/metrics` for Prometheus and the `/health` endpoints over plain HTTP/1.1.
 //!
-//! Invariants: nothing here changes state; a scrape holds no lock while it renders its page.
+//! Main modules:
+//! * `pages`: the HTTP routes.
+//! * `collect` and `series`: collect the metrics and write them in the Prometheus text format.
+//! * `health`: evaluates the health conditions.
+//! * `node_report` and `history`: provide this node's health and its last hour of statistics to the admin API.
+//!
+//! Invariants:
+//! * All endpoints are read-only.
+//! * A scrape holds no lock while it renders its response.
+//!
+//! Test suites in `compat-tests`: `sick-disks`, `monitoring`, `public-api`.
 
 mod cluster_series;
 mod collect;

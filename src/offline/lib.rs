@@ -1,8 +1,17 @@
-//! What an operator does with data directories while no broker runs on them: examine, print, prepare, put back,
-//! and copy from and to Apache Kafka's.
+//! Commands that work on the data directories of a stopped node.
 //!
-//! Invariants: a directory's lock is held as long as it is looked at; `verify` and `dump` write nothing into it; output
-//! is text for people or JSON lines for programs, and goes to the writer that the caller gave.
+//! Main modules:
+//! * `verify`, `dump` and `proof` check and print data directories, and prove that records were erased.
+//! * `format` prepares new directories, and `recover` replaces a lost quorum.
+//! * `restore` and `cluster_restore` restore directories from a backup or from tiered storage.
+//! * `kafka` imports and exports Apache Kafka's data directories.
+//!
+//! Invariants:
+//! * A directory stays locked while a command uses it.
+//! * `verify` and `dump` write nothing to the directory.
+//! * Output is human-readable text or JSON lines, and goes to the writer that the caller provides.
+//!
+//! Test suites in `compat-tests`: `operations-fuzzer`, `backups`, `restoring`, `import`.
 
 mod cluster_restore;
 mod credentials;

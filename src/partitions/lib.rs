@@ -1,12 +1,20 @@
-//! What this broker hosts: partitions by id, kept in step with the cluster image.
+//! The partitions that this broker hosts, kept consistent with the metadata image.
 //!
-//! [`Partitions`] finds a partition, and [`Partition`] appends, reads and replicates. [`Fetch`] reads several
-//! partitions for a client. Tasks do the rest: the [`Reconciler`] alone creates and deletes partitions and gives them
-//! their roles; [`Fetchers`] fetch from leaders; [`RetentionSweep`] and [`Cleaner`] delete what a topic's policy says;
-//! [`Moves`] takes logs to other directories; [`DiskCare`] watches, scrubs and repairs them. News travels upwards as
-//! [`PartitionEvent`]s, in order per partition.
+//! [`Partitions`] looks up a partition by ID, and [`Partition`] appends, reads and replicates. [`Fetch`] reads several
+//! partitions for one client request. Background tasks do the rest:
+//! * [`Reconciler`] creates and deletes partitions, and assigns their leader or follower roles.
+//! * [`Fetchers`] replicate from leaders.
+//! * [`RetentionSweep`] and [`Cleaner`] apply retention and compaction.
+//! * [`Moves`] moves logs between data directories.
+//! * [`DiskCare`] monitors, scrubs and repairs data directories.
 //!
-//! The files import each other without a circle. So each imports a type from the file that defines it, never from here.
+//! Invariants:
+//! * Only the reconciler creates or deletes partitions and changes their roles.
+//! * Higher layers are notified through [`PartitionEvent`]s, which are ordered per partition.
+//! * The files have no import cycles, so each imports a type from the file that defines it, never from the crate root.
+//!
+//! Main test suites: `cluster`, `kill`, `transactions`, `sick-disks`, `operations-fuzzer`.
+//! `compat-tests/run.py --list --for src/partitions` lists all of them.
 
 mod active_producer;
 mod archive_loading;

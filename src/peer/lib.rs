@@ -1,13 +1,21 @@
-//! Connections to other nodes of the cluster: opened when they are needed, pipelined, opened again after a failure.
+//! Connections to other nodes. A connection is opened on demand, pipelines requests, and is reopened after a failure.
 //!
-//! One task owns a connection. Requests reach it through a bounded queue and are answered in the order in which they
-//! were sent, as every Kafka broker answers. A request that times out closes the connection, as in Kafka's clients: the
-//! next one must not wait behind it. So requests that may take long (a fetch) and those that may not (a heartbeat) need
-//! a [`Peer`] each.
+//! One task owns each connection, and receives requests through a bounded queue. Responses arrive in request order, as
+//! the Kafka protocol guarantees. As in Kafka's clients, a request that times out closes the connection, so that later
+//! requests do not wait behind it. Slow requests, such as fetches, and latency-sensitive ones, such as heartbeats,
+//! therefore need a separate [`Peer`] each.
 //!
-//! Invariants: a call ends at its deadline at the latest; at most `IN_FLIGHT_MAX` requests are in flight and as many
-//! wait; a response is walked by the guard before it is decoded; memory for a response grows with the bytes that
-//! arrived.
+//! Other modules:
+//! * `login` and `tokens`: SASL authentication and OAUTHBEARER tokens for outgoing connections.
+//! * `web` and `kubernetes`: HTTP requests to identity providers, schema registries and the Kubernetes API.
+//!
+//! Invariants:
+//! * Every call returns by its deadline.
+//! * At most `IN_FLIGHT_MAX` requests are in flight, and at most as many are queued.
+//! * The lengths in a response are validated before it is decoded.
+//! * Memory for a response is allocated only as its bytes arrive.
+//!
+//! Test suites in `compat-tests`: `cluster`, `restarts`, `chaos`, `upgrade`.
 
 pub mod kubernetes;
 mod login;

@@ -1,31 +1,41 @@
-//! Views over record batch bytes: the format that goes verbatim from producer to disk to consumer.
+//! Views over Kafka record batches, which pass unchanged from the producer to disk and on to the consumer.
 //!
-//! A batch of format v2 (KIP-98, `DefaultRecordBatch`), big endian; positions in [`layout`]:
+//! A batch in format v2 (KIP-98, `DefaultRecordBatch`) is big-endian. [`layout`] defines the field positions:
 //!
-//! | at | field | bytes | |
+//! | position | field | bytes | notes |
 //! |---|---|---|---|
-//! | 0 | base offset | 8 | 0 from a producer; the leader writes it |
+//! | 0 | base offset | 8 | 0 from a producer; set by the leader |
 //! | 8 | batch length | 4 | bytes after this field |
-//! | 12 | partition leader epoch | 4 | the leader writes it; not covered by the CRC |
+//! | 12 | partition leader epoch | 4 | set by the leader; not covered by the CRC |
 //! | 16 | magic | 1 | 2 |
-//! | 17 | CRC-32C | 4 | over everything from attributes to the end |
+//! | 17 | CRC-32C | 4 | covers everything from attributes to the end |
 //! | 21 | attributes | 2 | codec (bits 0-2), LogAppendTime (3), transactional (4), control (5), delete horizon (6) |
-//! | 23 | last offset delta | 4 | of the newest record, even if compaction removed it |
-//! | 27 | base timestamp | 8 | what the timestamp deltas of the records are added to |
-//! | 35 | max timestamp | 8 | the largest of the records, or the append time |
-//! | 43 | producer id | 8 | -1 none |
-//! | 51 | producer epoch | 2 | -1 none |
-//! | 53 | base sequence | 4 | -1 none |
+//! | 23 | last offset delta | 4 | refers to the last record, even if compaction removed it |
+//! | 27 | base timestamp | 8 | the base for the records' timestamp deltas |
+//! | 35 | max timestamp | 8 | the largest record timestamp, or the append time |
+//! | 43 | producer ID | 8 | -1 if none |
+//! | 51 | producer epoch | 2 | -1 if none |
+//! | 53 | base sequence | 4 | -1 if none |
 //! | 57 | records count | 4 | may be 0 after compaction |
 //! | 61 | records | | one compressed block if the codec is not 0 |
 //!
-//! A record: length varint, attributes i8, timestamp delta varlong, offset delta varint, key length varint (-1 null),
-//! key, value length varint (-1 null), value, header count varint, headers (key, value with varint lengths). Varints
-//! are zigzag.
+//! A record consists of: length varint, attributes i8, timestamp delta varlong, offset delta varint, key length varint
+//! (-1 for null), key, value length varint (-1 for null), value, header count varint, and headers (key and value, with
+//! varint lengths). Varints are zigzag-encoded.
 //!
-//! Invariants: every file here is pure. The broker writes into a produced batch in one place, [`stamp`]: base offset
-//! and leader epoch always, attributes and max timestamp only where the topic's timestamp rules ask for it. Compaction
-//! writes batches anew, in [`clean`]. Bytes are never trusted: no function panics on what it reads.
+//! Main modules:
+//! * `batch`, `record` and `stream` read batches and their records.
+//! * `validate` checks produced batches, and `compression` implements the codecs.
+//! * [`clean`] and `erasures` remove records for compaction and erasure.
+//! * `old_formats` converts message formats v0 and v1.
+//!
+//! Invariants:
+//! * Every module is pure.
+//! * The broker modifies a produced batch only in [`stamp`]. It always sets the base offset and leader epoch, and sets
+//!   the attributes and max timestamp only if the topic's timestamp settings require it. Compaction builds new batches.
+//! * Input is never trusted: no function panics on malformed bytes.
+//!
+//! Test suites in `compat-tests`: `compaction`, `java`, `python-confluent`, `old-clients`, `gaps`.
 
 pub mod batch;
 mod batch_error;

@@ -1,19 +1,25 @@
-//! The schema registry: Confluent's HTTP API over Confluent's records in the topic `_schemas`.
+//! The schema registry. It implements Confluent's HTTP API, and stores Confluent's record format in the topic
+//! `_schemas`.
 //!
 //! ```text
-//!  routes     the table of routes, and how each is answered      finding, validation   the proxy and the broker ask
-//!  snapshot   the routes that read, and the schemas of records, for the console
-//!  reads  registering  changes     pure: an answer, or a decision, from one state
-//!  writer     decides in rounds, and appends only if the log still ends where it decided
-//!  follower   replays the topic into `state`, and knows when that has caught up
-//!  worker     parses and compares schemas, on `threads` with a large stack
+//!  routes                         the route table, with each route's handler
+//!  finding  validation            schema lookups for the REST proxy; broker-side validation
+//!  snapshot                       read-only access for the console
+//!  reads  registering  changes    pure: compute a response or a decision from one state
+//!  writer                         decides pending writes together; appends only if the log end is unchanged
+//!  follower                       replays the topic into `state`, and tracks whether it has caught up
+//!  worker                         parses and compares schemas, on `threads` with a large stack
 //! ```
 //!
-//! The registry has no leader: every node follows the topic, and any may write
+//! The registry has no leader: every node consumes the topic, and any node may write to it
 //! (docs/decisions/0023-registry-without-a-leader.md).
 //!
-//! Invariants: only replay changes the state, and it never parses a schema. No id is given twice. "Not found" is said
-//! only from a state that has everything which was acknowledged before the request came.
+//! Invariants:
+//! * Only replay changes the state, and replay never parses a schema.
+//! * No schema ID is assigned twice.
+//! * "Not found" is returned only from a state that includes every write acknowledged before the request arrived.
+//!
+//! Test suites in `compat-tests`: `registry`, `http-limits`, `public-api`.
 
 mod annotations;
 mod call;

@@ -1,15 +1,17 @@
-//! Confluent's REST proxy: Kafka over HTTP.
+//! The REST proxy: Kafka over HTTP, compatible with Confluent's REST Proxy API.
 //!
 //! ```text
-//!  service                      hands a request to its version of the API
+//!  service                      routes a request to its API version
 //!  v2         v3                the routes of each version
-//!  proxy                        what is kept between requests:
-//!  producing  producer_pool     many records into one topic, by idempotent producers
-//!  instances                    the consumers of version 2
-//!  errors  format               pure: Kafka's errors as those of HTTP; media types
+//!  proxy                        the state that is kept between requests:
+//!  producing  producer_pool     writes records to a topic, with pooled idempotent producers
+//!  instances                    the consumer instances of v2
+//!  errors     format            pure: maps Kafka errors to HTTP errors; media types
 //! ```
 //!
-//! Invariant: the proxy reaches the broker only as a client with the rights and quotas of the caller.
+//! Invariant: the proxy accesses the broker only as a Kafka client, with the caller's permissions and quotas.
+//!
+//! Test suites in `compat-tests`: `rest`, `http-limits`, `public-api`.
 
 mod errors;
 mod format;

@@ -1,9 +1,18 @@
-//! Avro, JSON Schema and Protobuf as Confluent's schema registry understands them: how a schema is parsed, printed and
-//! compared, and how a record is encoded by it.
+//! Parsing, printing and compatibility checks for schemas, and record serialization, compatible with Confluent Schema
+//! Registry.
 //!
-//! Invariants: everything here is pure. A schema never opens a file or a connection: what it refers to is in its
-//! [`Referenced`] texts, or built in. Work is counted by a [`WorkBudget`], in steps and in depth, so the same input is
-//! refused in every run. What takes a budget needs a stack of [`STACK_BYTES`].
+//! Main modules:
+//! * `avro`, `json_schema` and `protobuf` implement the three formats.
+//! * `parsed` provides one interface to all of them.
+//! * `budget` limits the work that one request may cause.
+//!
+//! Invariants:
+//! * All code is pure. Processing a schema never opens a file or a connection: every reference resolves to one of its
+//!   [`Referenced`] texts or to a built-in schema.
+//! * A [`WorkBudget`] limits steps and recursion depth, so the same input is rejected in every run.
+//! * Functions that take a budget need a stack of [`STACK_BYTES`].
+//!
+//! Test suites in `compat-tests`: `registry`, `rest`, `avro`, `protobuf`.
 
 mod avro;
 mod budget;

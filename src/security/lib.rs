@@ -1,14 +1,20 @@
-//! Who a client is, and what it may do: login settings, the exchanges of SASL, and ACLs.
+//! Authentication and access control: TLS, SASL, their settings, and ACL types.
 //!
-//! `acl` says what an ACL is. `jaas` reads the login settings of Kafka. The exchanges of SASL are `plain`, `scram` and
-//! `bearer`; `sasl` puts them behind one type. `delegation` has the passwords of delegation tokens. `stores` and `pem`
-//! read keys and certificates, `names` the names in them, of which `mapping` makes principals; `trust` judges them and
-//! `tls` uses them. `listeners` says what each listener and each outgoing connection uses: `material` is its part about
-//! TLS, `logins` that about SASL, `identity_provider` and `web_access` that about OAUTHBEARER. `roles` says how ACLs
-//! spell roles, `groups_claim` where a token has its groups.
+//! Main modules:
+//! * SASL: `plain`, `scram` and `bearer` implement the mechanisms, and `sasl` wraps them in one type. `jaas` parses
+//!   Kafka's JAAS configuration, and `delegation` derives the passwords of delegation tokens.
+//! * TLS: `stores` and `pem` read keys and certificates, `trust` validates them, and `tls` uses them. `names` extracts
+//!   the names in a certificate, which `mapping` maps to principals.
+//! * Settings: `listeners` resolves the security settings of each listener and outgoing connection. `material` covers
+//!   TLS, `logins` covers SASL, and `identity_provider` and `web_access` cover OAUTHBEARER.
+//! * Access control: `acl` defines ACLs, `roles` encodes roles as ACLs, and `groups_claim` locates the groups in a
+//!   token.
 //!
-//! Invariants: the caller brings files, time and the randomness of logins. Secrets are compared in constant time and
-//! never print.
+//! Invariants:
+//! * The caller provides file contents, the time and the randomness for authentication.
+//! * Secrets are compared in constant time and are never printed.
+//!
+//! Test suites in `compat-tests`: `smoke`, `security`, `secured-tools`.
 
 pub mod acl;
 pub mod aws_iam;

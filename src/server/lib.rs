@@ -1,8 +1,19 @@
-//! Puts a broker together, in order, and takes it apart in reverse.
+//! Assembles a node from the other crates, starts its components in order and shuts them down in reverse order.
 //!
-//! Order: disks locked and opened, listeners bound (clients wait in the kernel's queue), quorum, partitions,
-//! coordinators, then requests are served. Invariant: when [`Server::start`] returns, everything acknowledged before is
-//! readable and every listener answers.
+//! Startup locks and opens the data directories, and binds the listeners, so that clients wait in the kernel's accept
+//! queue. It then starts the quorum, the partitions and the coordinators, and finally serves requests.
+//!
+//! Main modules:
+//! * `disks` and `intact` open the data directories and check that no data is missing.
+//! * `lifecycle` handles broker registration, heartbeats and controlled shutdown.
+//! * `follow` applies each new metadata image to the components.
+//! * `admin` and `backup` implement the admin socket and online backups.
+//! * `web_services`, `tier` and `mirrors` start the HTTP services, tiered storage and mirroring.
+//!
+//! Invariant: when [`Server::start`] returns, all previously acknowledged data is readable and every listener serves
+//! requests.
+//!
+//! Test suites in `compat-tests`: `cluster`, `operations-fuzzer`, `sick-disks`, `restarts`, `smoke`.
 
 mod admin;
 mod announce;

@@ -1,17 +1,33 @@
-//! Logs on disk: one engine per data directory, one [`log::PartitionLog`] per hosted partition.
+//! Partition logs on disk: one storage engine per data directory, and one [`log::PartitionLog`] per hosted partition.
+//! `docs/internals/formats.md` specifies the on-disk format.
+//!
+//! Main modules:
+//! * `engine`: the value log, sealed files, the RocksDB index and background maintenance.
+//! * `dirs` and `keys`: a data directory's identity, lock and key space.
+//! * `log`, `producers`, `epochs` and `aborted`: one partition's log and its state.
+//! * `retention` and `compaction`: the cleanup policies.
+//! * `tail`: the cache of recently appended batches.
+//!
+//! The write path:
+//! 1. The batch is validated outside any lock.
+//! 2. Under the partition lock, its sequence number is checked, its offset is assigned, its rows are queued and it is
+//!    added to the tail cache.
+//! 3. The directory's write queue, called the *lane*, appends all queued writes to the value log as one commit with one
+//!    fsync, and passes the rows to RocksDB.
+//! 4. The `done` callback advances the high watermark and wakes delayed requests.
 //!
 //! Invariants:
-//! * Batches stay verbatim: only base offset, leader epoch and, where the protocol says so, timestamps are stamped.
-//!   Those of an encrypted topic are on disk in an [`envelope`], and come out of it as they went in.
-//! * One append is one atomic write: batch, log state, producer row, epoch row. Startup therefore scans no batch.
-//! * One lane per directory writes in order, with one fsync for all queued writes (group commit).
-//! * Nothing is undone: an append refuses before an offset exists, or succeeds, or its directory has failed.
-//! * `log_start ≤ high_watermark ≤ log_end`, and every offset in between is readable or was compacted.
+//! * Batches are stored unchanged, except for the base offset, the leader epoch and, where the protocol requires it,
+//!   timestamps. Batches of an encrypted topic are stored in an [`envelope`], and decrypt to their original bytes.
+//! * An append is one atomic write of the batch, the log state, the producer row and the epoch row. Startup therefore
+//!   scans no batches.
+//! * Each directory has one write queue, which writes in order, with one fsync for all queued writes (group commit).
+//! * Nothing is rolled back. An append is rejected before an offset is assigned, or it succeeds, or its directory has
+//!   failed.
+//! * `log_start ≤ high_watermark ≤ log_end`, and every offset in that range is readable or was compacted.
 //!
-//! The path of a write: (1) the batch is validated outside any lock; (2) under the partition's lock its sequence is
-//! checked, its offset is assigned and stamped, its rows are queued and it enters the tail cache; (3) the lane appends
-//! all queued writes to the value log as one commit with one fsync, and hands the rows to RocksDB; (4) `done` advances
-//! the high watermark and wakes waiting requests.
+//! Main test suites: `kill`, `compaction`, `retention`, `disk-full`, `sick-disks`, `operations-fuzzer`.
+//! `compat-tests/run.py --list --for src/storage` lists all of them.
 
 pub mod aborted;
 pub mod append_origin;

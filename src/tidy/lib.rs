@@ -1,7 +1,12 @@
-//! Tests of the source tree itself: what Cargo and clippy cannot check.
+//! Checks of the source tree that Cargo and Clippy cannot perform.
 //!
-//! This crate imports nothing, so its tests run within seconds of any edit. Each rule is a function from files to
-//! complaints, with one test on the tree and one on a file that breaks the rule.
+//! Main modules:
+//! * `crates` and `cycles`: crate dependencies and import cycles.
+//! * `files` and `structure`: file and function sizes, type names, and links in the manual.
+//! * `systems` and `adapters`: confinement of Linux-specific code and of the legacy adapters.
+//!
+//! This crate has no dependencies, so its tests run within seconds of any edit. Each rule is a function from files to
+//! violations, with one test on the source tree and one on an example that breaks the rule.
 
 #[cfg(test)]
 mod adapters;

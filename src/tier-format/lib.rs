@@ -1,10 +1,20 @@
-//! The objects of the tier: their names, their bytes, and how they are read (decision 29).
+//! The object formats of tiered storage: their names, their encoding and how they are read (decision 29).
 //!
-//! [`RunWriter`] and [`PackWriter`] make a pack. [`Packs`] reads and checks what one cluster has in its bucket.
-//! [`Tier`] is that for a running broker, with a cache that reads ahead for consumers.
+//! A *pack* is one object in the bucket. It holds *runs*, which are consecutive batches of one partition. [`RunWriter`]
+//! and [`PackWriter`] build a pack. [`Packs`] reads and verifies one cluster's objects. [`Tier`] does the same for a
+//! running broker, and adds a read-ahead cache for consumers.
 //!
-//! Invariants: nothing from the bucket is used before it was checked against the manifest; a pack never changes;
-//! nothing here decides what is alive.
+//! Other modules:
+//! * `index` and `index_reader`: the index objects that list old runs.
+//! * `restore_point`: snapshots of the cluster metadata in the bucket.
+//! * `keys` and `owner`: wrapped encryption keys, and the cluster's claim to its prefix.
+//!
+//! Invariants:
+//! * Data from the bucket is verified against the manifest before it is used.
+//! * Packs are immutable.
+//! * This crate never decides which data is live.
+//!
+//! Test suites in `compat-tests`: `tiering`, `restoring`.
 
 mod cache;
 mod foreign;

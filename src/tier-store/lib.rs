@@ -1,8 +1,18 @@
-//! The bucket that holds the tier: S3 and compatible stores, GCS, Azure, or a folder.
+//! Object store access for tiered storage: S3 and compatible stores, GCS, Azure, or a shared directory.
 //!
-//! Invariants: every request, and every page of a listing, has a deadline, and is repeated a few times after a
-//! transient failure. `NotFound` and an empty listing are responses of a bucket that exists; a missing or unavailable
-//! bucket is a failure. Credentials come from the one source that the settings name. No error shows a secret.
+//! Main modules:
+//! * `clouds` and `objects`: the cloud stores, through the `object_store` crate.
+//! * `folder`: objects as files in a directory.
+//! * `settings` and `credentials`: the bucket's location and its credential sources.
+//! * `iam_login`: authentication to Amazon MSK with the same credential sources.
+//!
+//! Invariants:
+//! * Every request, and every page of a listing, has a deadline and is retried a few times after a transient failure.
+//! * `NotFound` and an empty listing imply that the bucket exists. A missing or unavailable bucket is an error.
+//! * Credentials come only from the configured source.
+//! * No error message contains a secret.
+//!
+//! Test suite in `compat-tests`: `tiering`.
 
 mod clouds;
 mod connections;

@@ -1,11 +1,22 @@
-//! The tasks of the tier (decision 29).
+//! The background tasks of tiered storage (decision 29).
 //!
-//! On every broker, the *uploader* uploads what its leaders have, the *reclaimer* rewrites its share of the packs, and
-//! another task fetches tiers back. On one broker, the *keeper* writes restore points and deletes objects, and the
-//! *auditor* compares the bucket with the manifest and reports orders.
+//! On every broker:
+//! * `uploader` uploads the batches of the partitions that the broker leads.
+//! * `reclaimer` rewrites the broker's share of the packs, to remove deleted and erased records.
+//! * `fetch_back` downloads tiered data to the local disks when a topic's settings request it.
 //!
-//! Invariants: only the keeper deletes what the manifest names. No task here holds up an election or a start, nor a
-//! producer unless the cluster went back in time. A round that panics is logged, and the next begins from the manifest.
+//! On the maintenance broker, which the code calls the *keeper*:
+//! * `keeper` writes restore points and deletes objects.
+//! * `auditor` compares the bucket with the manifest, and reports completed erasure and key jobs.
+//! * `indexer` moves old runs from the manifest into index objects.
+//!
+//! Invariants:
+//! * Only the keeper deletes objects that the manifest refers to.
+//! * No task blocks an election or startup. Producers are blocked only if the cluster's metadata has reverted to an
+//!   earlier state, as after a restore.
+//! * A panic in a task is logged, and its next iteration restarts from the manifest.
+//!
+//! Test suites in `compat-tests`: `tiering`, `restoring`.
 
 mod adoption;
 mod auditor;

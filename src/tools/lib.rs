@@ -1,18 +1,21 @@
-//! The commands that are clients of a cluster, Ottla's or any other. Kafka's requests go through `ottla_client`.
+//! The logic of the commands that connect to an Ottla or Kafka cluster. The CLI and the console share it. All Kafka
+//! requests go through `ottla_client`.
 //!
-//! * [`access`]: users, roles and ACLs;
-//! * [`balancing`]: draining and removing brokers, and balancing their replicas;
-//! * [`doctor`]: which APIs and behaviours a broker has;
-//! * [`groups`]: how groups are doing, resetting their offsets, deleting them;
-//! * [`kafka_tools`]: what health checks and start scripts ask of Kafka's tools;
-//! * [`migrate`]: what a move from another cluster needs, and whether two clusters hold the same;
-//! * [`mirrors`]: ordering and following the mirrors of other clusters;
-//! * [`receipt`]: what an order to erase records or to change keys has reached;
-//! * [`records`]: lines become records, and records become lines;
-//! * [`redrive`]: dead letters go back to their topics;
-//! * [`remote_registry`]: the subjects and schemas of a schema registry;
-//! * [`topic_restore`]: one topic from backups into a live cluster;
-//! * [`upgrade`]: the state of a rolling upgrade, and its finalization.
+//! * [`access`]: users, roles and ACLs.
+//! * [`balancing`]: draining and removing brokers, and balancing replicas.
+//! * [`doctor`]: probing a broker's APIs and behaviour.
+//! * [`groups`]: describing groups, resetting their offsets and deleting them.
+//! * [`kafka_tools`]: the subset of Kafka's tools that health checks and startup scripts use.
+//! * [`migrate`]: checking a cluster before a migration, and comparing two clusters.
+//! * [`mirrors`]: controlling and monitoring mirrors.
+//! * [`receipt`]: the progress and result of an erasure or key job.
+//! * [`records`]: converting between lines of text and records.
+//! * [`redrive`]: returning dead-letter records to their original topics.
+//! * [`remote_registry`]: the subjects and schemas of a schema registry.
+//! * [`topic_restore`]: restoring one topic from backups into a running cluster.
+//! * [`upgrade`]: the status of a rolling upgrade, and its finalization.
+//!
+//! Test suites in `compat-tests`: `commands`, `public-api`, `migrate`, `twin-tools`, `http-limits`.
 
 pub mod access;
 pub mod balancing;

@@ -1,18 +1,22 @@
-//! The HTTP listener of services that have users: the console, the schema registry and the REST proxy.
+//! The HTTP server for the services that authenticate users: the console, the schema registry and the REST proxy.
 //!
 //! ```text
-//!  server     connection            HTTP/1.1 and bounded connections, also for metrics and `ottla dev`
-//!  listener   a port with TLS and logins
-//!  memory     what requests and responses reserve
-//!  browsers   refuses what a foreign web page makes a browser send
-//!  logins     who the caller is, by the logins of the Kafka listeners
-//!  visitor    sessions  oidc        the same for a person in a browser, who logs in once
-//!  request    response    routes    what a service sees
-//!  caller     the caller's rights, and a Kafka client that has them
+//!  server     connection            HTTP/1.1 with connection limits; also used for metrics and `ottla dev`
+//!  listener                         a port with TLS and authentication
+//!  memory                           memory reservations for requests and responses
+//!  browsers                         rejects cross-site requests
+//!  logins                           authenticates the caller with the mechanisms of the Kafka listeners
+//!  visitor    sessions  oidc        browser logins and sessions
+//!  request    response  routes      the interface that a service uses
+//!  caller                           the caller's permissions, and a Kafka client that acts as the caller
 //! ```
 //!
-//! Invariants: only a login gives a [`Caller`]. A service never gets the broker's `Services`: it reaches the broker as
-//! that caller, so ACLs and quotas hold. A port is never more open than the Kafka listeners together.
+//! Invariants:
+//! * A [`Caller`] can be obtained only through authentication.
+//! * A service never gets the broker's `Services`. It accesses the broker as the caller, so ACLs and quotas apply.
+//! * An HTTP port never grants more access than the Kafka listeners combined.
+//!
+//! Test suites in `compat-tests`: `registry`, `rest`, `http-limits`, `console`, `behind-nginx`.
 
 mod browsers;
 mod caller;

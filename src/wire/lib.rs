@@ -1,14 +1,20 @@
-//! Bytes on a client's connection: frames, headers, the shape of every message, and replies ready to be written.
+//! The Kafka wire protocol: frames, headers, message schemas and response buffers.
 //!
-//! A request comes in as a [`frame`] (four bytes of size, then the rest), starts with a [`header`], and its body is
-//! walked by [`guard`] along its [`schema`] before the protocol crate decodes it. A reply goes out as a
-//! [`reply::Response`]: one buffer of our own and any number of slices that were never copied. Versions that the crate
-//! lacks go over a [`bridge`], both ways; strings that it refuses go through [`text`]. [`generate`] makes random bodies
-//! for tests.
+//! A request arrives as a [`frame`], which has a four-byte size prefix, and starts with a [`header`]. [`guard`]
+//! validates the lengths in the body against its [`schema`] before the protocol crate decodes it. A response is sent as
+//! a [`reply::Response`]: one buffer plus any number of zero-copy slices.
 //!
-//! Invariants: nothing here opens a socket or awaits. No length read from the wire is used before it was compared with
-//! the bytes that are there. The guard has always run before the protocol crate decodes, because the crate allocates
-//! whatever an array count asks for.
+//! [`bridge`] converts requests and responses of API versions that the protocol crate lacks, and [`text`] handles
+//! strings that the crate rejects. [`generate`] creates random message bodies for tests.
+//!
+//! Invariants:
+//! * This crate opens no socket and never awaits.
+//! * Every length that is read from the wire is checked against the remaining bytes before it is used.
+//! * The guard always runs before the protocol crate decodes, because that crate allocates memory for any array length
+//!   that it reads.
+//!
+//! Main test suites: `java`, `python-confluent`, `franz-go`, `old-clients`, `hostile`.
+//! `compat-tests/run.py --list --for src/wire` lists all of them.
 
 pub mod bridge;
 pub mod frame;
