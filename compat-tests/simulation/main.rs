@@ -357,6 +357,7 @@ fn selected(faults: &[sabotage::Sabotage]) -> Vec<sabotage::Sabotage> {
             let mut random = rand_chacha::ChaCha12Rng::seed_from_u64(number_in("OTTLA_SAMPLE_SEED").unwrap_or(1));
             faults.choose_multiple(&mut random, faults.len().div_ceil(5)).copied().collect()
         }
+        "MergedOverGap" | "CopiesForgotten" => Vec::new(),
         name if OF_SICK_DISKS.iter().any(|fault| format!("{fault:?}") == name) => Vec::new(),
         name => {
             let every = [

@@ -1,6 +1,7 @@
 //! Files and pages: where they lie, how they begin, their sizes, their links.
 
 use std::fs;
+use std::path::Path;
 
 use crate::rules::{assert_none, example};
 use crate::sources::{SourceFiles, pages, root, sources};
@@ -33,14 +34,41 @@ fn broken_links(pages: &SourceFiles) -> Vec<String> {
     let mut wrong = Vec::new();
     for (page, text) in pages {
         for (at, _) in text.match_indices("](") {
-            let target = text[at + 2..].split([')', '#']).next().unwrap_or_default();
-            let outside = target.contains("://") || target.is_empty();
-            if !outside && !root().join(page).with_file_name(target).exists() {
-                wrong.push(format!("{page}: {target}"));
+            let link = text[at + 2..].split(')').next().unwrap_or_default();
+            let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
+            let path = if target.is_empty() { root().join(page) } else { root().join(page).with_file_name(target) };
+            if !target.contains("://") && !leads_somewhere(&path, anchor) {
+                wrong.push(format!("{page}: {link}"));
             }
         }
     }
     wrong
+}
+
+/// Pages of the manual that source files name, in messages or in comments, and that do not exist.
+fn missing_pages(files: &SourceFiles) -> Vec<String> {
+    let mut wrong = Vec::new();
+    for (file, text) in files.iter().filter(|(file, _)| !file.starts_with("src/tidy/")) {
+        for (at, _) in text.match_indices("docs/") {
+            let link = text[at..].split(|c: char| !c.is_ascii_alphanumeric() && !"/-_.#".contains(c)).next();
+            let link = link.unwrap_or_default().trim_end_matches('.');
+            let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
+            if target.ends_with(".md") && !leads_somewhere(&root().join(target), anchor) {
+                wrong.push(format!("{file}: {link}"));
+            }
+        }
+    }
+    wrong
+}
+
+/// True if the file exists and, unless `anchor` is empty, has a heading with that anchor as GitHub forms it.
+fn leads_somewhere(path: &Path, anchor: &str) -> bool {
+    let anchor_of = |heading: &str| {
+        let words = heading.trim_start_matches('#').trim().to_lowercase().replace(' ', "-");
+        words.replace(|c: char| !c.is_alphanumeric() && c != '-' && c != '_', "")
+    };
+    let has_anchor = |text: String| text.lines().any(|line| line.starts_with('#') && anchor_of(line) == anchor);
+    if anchor.is_empty() { path.exists() } else { fs::read_to_string(path).is_ok_and(has_anchor) }
 }
 
 /// Paths below `src/` in backticks that do not exist.
@@ -87,8 +115,15 @@ fn files_open_with_their_purpose_and_stay_readable() {
 #[test]
 fn links_between_pages_lead_somewhere() {
     assert_none(&broken_links(&pages()));
-    let page = example(&[("docs/a.md", "[a](../README.md#top) [b](README.md)")]);
-    assert_eq!(broken_links(&page), ["docs/a.md: README.md"]);
+    let page = example(&[("docs/a.md", "[a](../README.md#ottla) [b](../README.md#top) [c](b.md)")]);
+    assert_eq!(broken_links(&page), ["docs/a.md: ../README.md#top", "docs/a.md: b.md"]);
+}
+
+#[test]
+fn source_files_name_pages_that_exist() {
+    assert_none(&missing_pages(&sources()));
+    let file = example(&[("src/a.rs", "See docs/README.md. See docs/b.md.")]);
+    assert_eq!(missing_pages(&file), ["src/a.rs: docs/b.md"]);
 }
 
 #[test]

@@ -471,7 +471,7 @@ def _runbook(work: Path, stored_mb: int) -> int:
         back = Mirror(target, primary, "", "standby")
         writer = Worker("writer", target, produce)
         try:
-            follow("3. Copy the difference back", work)
+            follow("3. Resynchronize the primary", work)
             writer.await_progress()
         finally:
             writer.finish()
@@ -489,7 +489,7 @@ def _runbook(work: Path, stored_mb: int) -> int:
         send(producer, "orders", ["closed"])
         producer.commit_transaction(LIMIT_S)
 
-        follow("5. Arm the standby again", work)
+        follow("5. Resume mirroring to the standby", work)
         mirror.await_same(*TOPICS, "_schemas")
         assert target.read("orders") == source.read("orders")
         return int(copied)

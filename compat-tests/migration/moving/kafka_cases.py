@@ -55,7 +55,7 @@ class Move:
         if self.is_secured:
             self.operator.follow("6. Fence Kafka")
         began = time.monotonic()
-        assert "STOPPED with all records" in self.operator.follow("7. Stop the mirror")
+        assert "STOPPED with all records" in self.operator.follow("7. Cut over")
         self._figure("stop_command", time.monotonic() - began)
         assert_same(before, self.shop.order("describe", "ottla.properties"))
         kinds = {"topic", "setting", "quota", "offset", *(["acl"] if self.is_secured else [])}
@@ -76,7 +76,7 @@ class Move:
         if self.is_secured:
             code, said = self.operator.attempt(STRAGGLER)
             assert code == 1 and "AUTHORIZATION_FAILED" in said, said
-            self.operator.follow("Back to the old Kafka")
+            self.operator.follow("Roll back to the original cluster")
         until("a late record", lambda: self.operator.attempt(STRAGGLER)[0] == 0)
         describe = printed("8. Start the clients, and compare").splitlines()[-1]
         until("the alarm", lambda: "reached the source after the cutover" in self.operator.attempt(describe)[1])
@@ -166,7 +166,7 @@ def from_kafka_4_4_and_back(work: Path, report: Report) -> None:
         before = move.shop.order("describe", "ottla.properties")
         node.kill()
         ottla.stop()
-        move.operator.follow("Back with all records", {
+        move.operator.follow("Migrating back to Kafka", {
             "/var/lib/ottla": ottla.node(1).data,
             "server.properties": node.data / "server.properties",
             "/var/lib/kafka-again": back,

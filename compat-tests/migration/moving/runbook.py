@@ -38,7 +38,7 @@ class Operator:
 
     def write_login(self, name: str, bootstrap: str, user: str | None) -> Path:
         """Writes the page's client properties as `name`.properties; without a user, only their first line."""
-        text = printed("Mirror and stop", "properties").replace("kafka-1:9093", bootstrap)
+        text = printed("Mirror and cut over", "properties").replace("kafka-1:9093", bootstrap)
         if user:
             text = text.replace('"mirror"', f'"{user}"').replace('"secret"', f'"{password(user)}"')
             (self.folder / f"{user}.password").write_text(password(user) + "\n")

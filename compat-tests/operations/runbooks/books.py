@@ -63,7 +63,7 @@ def lost_majority_static(site: Site) -> int:
 def lost_majority_dynamic(site: Site) -> int:
     """The new nodes are added."""
     traffic = lose_majority(site, dynamic=True)
-    site.follow("One node grown into three", block=1)
+    site.follow("Expand from one node to three", block=1)
     return survives_the_loss_of_node_1(site, traffic)
 
 
@@ -77,8 +77,8 @@ def new_addresses(site: Site) -> int:
         node.ports = ports
     for node in site.nodes:
         node.configure(site.settings(dynamic=True))
-    site.choose_newest(site.follow("New addresses"))
-    site.follow("New addresses", block=1)
+    site.choose_newest(site.follow("Change controller addresses"))
+    site.follow("Change controller addresses", block=1)
     return single.finish() + survives_the_loss_of_node_1(site, traffic)
 
 
@@ -95,7 +95,7 @@ def grown_into_three(site: Site) -> int:
     for node in site.nodes[1:]:
         node.configure(site.settings(dynamic=True))
     for block in range(3):
-        site.follow("One node grown into three", block)
+        site.follow("Expand from one node to three", block)
     counted = survives_the_loss_of_node_1(site, traffic)
     expect(committed(site.bootstrap) == 7, "the group has lost its offset")
     return counted
@@ -105,7 +105,7 @@ def made_dynamic(site: Site) -> int:
     """Afterwards every voter has a directory id, by which Kafka's tool can remove it."""
     site.found()
     traffic = Traffic(site)
-    site.follow("Static quorum made dynamic")
+    site.follow("Convert a static quorum to dynamic")
     await_full_strength(site)
     shown = site.shell(site.nodes[0], "kafka-metadata-quorum --bootstrap-server host-1:9092 describe --replication\n")
     voters = {line.split()[1] for line in shown.splitlines() if line.split()[-1:] in (["Leader"], ["Follower"])}
@@ -122,12 +122,12 @@ def deleted_topic(site: Site) -> int:
     commit(site.bootstrap, 7)
     before = traffic.acknowledged()
     traffic.ledger.await_every_partition()
-    site.follow("A whole cluster restored", on=(1,))
+    site.follow("Restore an entire cluster", on=(1,))
     traffic.finish()
     admin = load.admin(site.bootstrap)
     admin.delete_topics([TOPIC])[TOPIC].result(LIMIT_S)
     until("the offsets go with the topic", lambda: committed(site.bootstrap) < 0)
-    site.follow("A topic deleted by mistake")
+    site.follow("Restore a deleted topic")
     expect(committed(site.bootstrap) == 7, "the group has lost its offset")
     return expect_records(site.bootstrap, before) + other.finish()
 
@@ -139,13 +139,13 @@ def whole_cluster(site: Site) -> int:
     commit(site.bootstrap, 7)
     before, single_before = traffic.acknowledged(), single.acknowledged()
     for role in (2, 1, 3):
-        site.follow("A whole cluster restored", on=(role,))
+        site.follow("Restore an entire cluster", on=(role,))
         load.create_topic(site.bootstrap, f"after-{role}", 1, replicas=3)
         traffic.ledger.await_every_partition()
     traffic.finish()
     single.finish()
-    site.choose_newest(site.follow("A whole cluster restored", block=1))
-    site.follow("A whole cluster restored", block=2)
+    site.choose_newest(site.follow("Restore an entire cluster", block=1))
+    site.follow("Restore an entire cluster", block=2)
     topics = set(load.admin(site.bootstrap).list_topics(timeout=LIMIT_S).topics)
     expect("after-2" in topics and "after-3" not in topics, topics)
     expect(committed(site.bootstrap) == 7, "the group has lost its offset")
@@ -163,7 +163,7 @@ def only_disk_gone(site: Site) -> int:
     each = load.fill(site.bootstrap, TOPIC, PARTITIONS, 60_000, 200)
     site.nodes[2].lose_disk()
     site.follow("Lost disk, static quorum")
-    expect("Partition: 2" in site.follow("A partition whose only disk is gone"), "the partition was not offline")
+    expect("Partition: 2" in site.follow("Lost disk, no other replica"), "the partition was not offline")
     producer = Producer({"bootstrap.servers": site.bootstrap})
     producer.produce(TOPIC, load.value(2, 0, 200), partition=2)
     expect(producer.flush(LIMIT_S) == 0, "the partition takes no record")

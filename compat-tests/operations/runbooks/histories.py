@@ -209,7 +209,7 @@ def copy_served_alone(site: Site) -> int:
     traffic = Traffic(site)
     commit(site.bootstrap, 7)
     before = traffic.acknowledged()
-    site.follow("A whole cluster restored", on=(2,))
+    site.follow("Restore an entire cluster", on=(2,))
     copy = site.add(9, {"node.id": "2", "offsets.topic.replication.factor": "1"})
     shutil.move(site.nodes[1].folder / "backup", copy.folder)
     site.shell(copy, "ottla restore /backup/monday /var/lib/ottla\n")
@@ -217,7 +217,7 @@ def copy_served_alone(site: Site) -> int:
     copy.await_refusal("ottla recover --alone")
     shutil.rmtree(copy.data)
     site.roles[1] = copy
-    site.follow("Serve a copy alone", on=(1,), page="operate/backup.md")
+    site.follow("Run a backup as a standalone node", on=(1,), page="operate/backup.md")
     site.start(copy)
     counted = expect_records(copy.address(), before)
     expect(committed(copy.address()) == 7, "the group has lost its offset")

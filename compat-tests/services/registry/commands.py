@@ -184,14 +184,14 @@ def manual(work: Path, _: Report) -> None:
     if missing := [program for program in ("curl", "jq", "java", "mvn") if not shutil.which(program)]:
         raise Unavailable(f"{missing[0]} is not installed")
     with Site(work / "first") as first, Site(work / "second") as second:
-        start = script_of("Switching on", first).strip().removeprefix("ottla")
+        start = script_of("Enabling the registry", first).strip().removeprefix("ottla")
         assert start and start in " ".join(first.node().target.command(first.node())), start
         printed = follow(script_of("From the command line", first), first)
         assert "address\norders-value\n" in printed and "refused:" in printed and printed.endswith("}compatible\n")
         assert "InvalidRecordException" in follow(script_of("Validation in the broker", first), first)
         same(consume(first, "orders"), [])
         Registry(first).add(":.x:a/b", proto("message M {}"))
-        copying = script_of("Moving in and back", second)
+        copying = script_of("Migrating to and from another registry", second)
         follow(copying.replace("http://old-registry:8081", first.url("registry")), second)
         old, new = (Registry(site).read("/schemas?subjectPrefix=:*:") for site in (first, second))
         same([one | {"ts": 0} for one in new], [one | {"ts": 0} for one in old])
@@ -202,5 +202,5 @@ def manual(work: Path, _: Report) -> None:
     with Site(work / "secured", 1, settings, secured=True) as site:
         (site.work / "admin.properties").write_text("security.protocol=SASL_PLAINTEXT\nsasl.mechanism=PLAIN\n"
                                                     f"sasl.jaas.config={users};\n")
-        assert "refused, as it should be" in follow(script_of("Logins and rights", site), site)
+        assert "refused, as it should be" in follow(script_of("Authentication and authorization", site), site)
         same(Registry(site).read("/subjects"), ["notes-value"])
