@@ -1,4 +1,5 @@
-//! The build script of the `ottla` package: sets `OTTLA_COMMIT`, and chooses linker options that shrink the binary.
+//! The build script of the `ottla` package: sets `OTTLA_COMMIT`, chooses linker options that shrink the binary, and
+//! checks that RocksDB syncs durably on macOS.
 //!
 //! An `OTTLA_COMMIT` in the environment takes precedence, for builds outside a Git checkout.
 
@@ -10,6 +11,9 @@ use std::{env, fs};
 
 const COMMIT_DIGITS: usize = 8;
 
+/// Part of an error message that RocksDB contains only if it was compiled with `HAVE_FULLFSYNC`.
+const FULL_SYNC_MARKER: &[u8] = b"fcntl(F_FULLFSYNC)";
+
 /// Stores identical functions once, which needs lld; and packs relocations, which needs glibc 2.36.
 const LINKER_OPTIONS: [&str; 2] = ["-Wl,--icf=all", "-Wl,-z,pack-relative-relocs"];
 
@@ -18,6 +22,17 @@ fn main() {
     let given = env::var("OTTLA_COMMIT").ok().filter(|commit| !commit.is_empty());
     let commit = given.or_else(checked_out_commit).unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env=OTTLA_COMMIT={}", commit.chars().take(COMMIT_DIGITS).collect::<String>());
+    // The variable is missing if RocksDB is not compiled, as for Clippy.
+    if env::var_os("CARGO_CFG_TARGET_OS").is_some_and(|os| os == "macos")
+        && let Some(directory) = env::var_os("DEP_ROCKSDB_OUT_DIR")
+        && let Ok(archive) = fs::read(Path::new(&directory).join("librocksdb.a"))
+    {
+        assert!(
+            archive.windows(FULL_SYNC_MARKER.len()).any(|bytes| bytes == FULL_SYNC_MARKER),
+            "RocksDB was compiled without HAVE_FULLFSYNC, so synced data could be lost in a power failure. \
+             Set CXXFLAGS=-DHAVE_FULLFSYNC; see docs/decisions/0037-rustflags-patch.md"
+        );
+    }
     if is_native_linux_build() {
         for option in LINKER_OPTIONS.into_iter().filter(|option| links_and_runs(option) == Some(true)) {
             println!("cargo::rustc-link-arg-bins={option}");

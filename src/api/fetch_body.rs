@@ -8,6 +8,7 @@ use bytes::{BufMut, Bytes, BytesMut};
 use super::redirects::Node;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::varint::put_varint;
 use ottla_broker::fetch_session::FetchKey;
 use ottla_partitions::Divergence;
 use ottla_partitions::private_fields::DURABLE_ENDS_TAG;
@@ -123,12 +124,8 @@ impl BodyWriter {
         self.version >= 12
     }
 
-    fn varint(&mut self, mut value: u32) {
-        while value >= 0x80 {
-            self.current.put_u8(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.current.put_u8(value as u8);
+    fn varint(&mut self, value: u32) {
+        put_varint(&mut self.current, value.into());
     }
 
     /// The length of an array.

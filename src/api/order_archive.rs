@@ -20,6 +20,7 @@ use ottla_broker::principal::Principal;
 use ottla_client::{ClientError, KafkaClient, TopicPlan, Visible};
 use ottla_metadata::gate::features::TIER_INDEXES;
 use ottla_metadata::local_gate::check_features;
+use ottla_metadata::maintenance_broker;
 use ottla_metadata::{ClusterImage, OrderState, archive_orders, archived_up_to, erasure_of};
 use ottla_partitions::ArchivedOrders;
 use ottla_records::{BatchBuilder, records};
@@ -74,7 +75,7 @@ async fn round(services: &Arc<Services>, image: &ClusterImage) -> Result<(), Api
     for wanted in ArchivedOrders::of(&services.partitions).wanted() {
         loaded = loaded.and(load(services, wanted).await);
     }
-    let archiver = || image.brokers.iter().map(|broker| broker.id).find(|id| image.brokers.is_active(*id));
+    let archiver = || maintenance_broker(&image.brokers);
     let due = due_orders(image);
     match due.last() {
         Some(last)

@@ -2,9 +2,10 @@
 
 use std::ops::Range;
 
+use time::{Date, Month, UtcDateTime};
+
 use crate::ids::WallMillis;
 
-const DAY_MS: i64 = 86_400_000;
 /// Up to the first day of the year 10000.
 const KNOWN: Range<WallMillis> = 0..253_402_300_800_000;
 
@@ -17,17 +18,11 @@ pub fn parse_timestamp(text: &str) -> Option<WallMillis> {
 
 /// In UTC, as Java's `Instant` prints it: with milliseconds only if there are any.
 pub fn timestamp_text(ms: WallMillis) -> String {
-    let (days, of_day) = (ms.div_euclid(DAY_MS), ms.rem_euclid(DAY_MS));
-    let mut year = 1970 + days / 366;
-    while days_before(year + 1) <= days {
-        year += 1;
-    }
-    let (mut month, mut day) = (1, days - days_before(year));
-    while day >= days_in(year, month) {
-        (month, day) = (month + 1, day - days_in(year, month));
-    }
-    let (day, hour, minute, second) = (day + 1, of_day / 3_600_000, of_day / 60_000 % 60, of_day / 1000 % 60);
-    let fraction = if of_day % 1000 == 0 { String::new() } else { format!(".{:03}", of_day % 1000) };
+    let limit = if ms < 0 { UtcDateTime::MIN } else { UtcDateTime::MAX };
+    let time = UtcDateTime::from_unix_timestamp(ms.div_euclid(1000)).unwrap_or(limit);
+    let ((year, month, day), (hour, minute, second)) = (time.to_calendar_date(), time.as_hms());
+    let (month, millis) = (u8::from(month), ms.rem_euclid(1000));
+    let fraction = if millis == 0 { String::new() } else { format!(".{millis:03}") };
     format!("{year:04}-{month:02}-{day:02}T{hour:02}:{minute:02}:{second:02}{fraction}Z")
 }
 
@@ -35,11 +30,14 @@ fn date_and_time(text: &str) -> Option<WallMillis> {
     let (date, rest) = text.split_once(['T', 't'])?;
     let (time, zone) = rest.split_at(rest.find(['Z', 'z', '+', '-'])?);
     let ([year, month, day], [hour, minute, second]) = (three(date, '-')?, three(time, ':')?);
-    let (year, month) = (digits(year, 0..10_000)?, digits(month, 1..13)?);
-    let day = digits(day, 1..days_in(year, month) + 1)?;
-    let days = days_before(year) + (1..month).map(|month| days_in(year, month)).sum::<i64>() + day - 1;
+    let month = Month::try_from(digits(month, 1..13)? as u8).ok()?;
+    let date = Date::from_calendar_date(digits(year, 0..10_000)? as i32, month, digits(day, 1..32)? as u8).ok()?;
     let minutes = digits(hour, 0..24)? * 60 + digits(minute, 0..60)? - zone_minutes(zone)?;
-    Some(days * DAY_MS + minutes * 60_000 + milliseconds(second).filter(|ms| *ms < 61_000)?)
+    Some(
+        date.midnight().as_utc().unix_timestamp() * 1000
+            + minutes * 60_000
+            + milliseconds(second).filter(|ms| *ms < 61_000)?,
+    )
 }
 
 /// `Z`, `+01:30`, `+0130` or `+01`.
@@ -70,23 +68,11 @@ fn digits(text: &str, range: Range<i64>) -> Option<i64> {
     text.parse().ok().filter(|number| range.contains(number) && text.bytes().all(|byte| byte.is_ascii_digit()))
 }
 
-/// Days from the start of 1970 to that of `year`.
-fn days_before(year: i64) -> i64 {
-    let leap_years_to = |year: i64| year / 4 - year / 100 + year / 400;
-    (year - 1970) * 365 + leap_years_to(year - 1) - leap_years_to(1969)
-}
-
-fn days_in(year: i64, month: i64) -> i64 {
-    match month {
-        2 => 28 + days_before(year + 1) - days_before(year) - 365,
-        4 | 6 | 9 | 11 => 30,
-        _ => 31,
-    }
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    const DAY_MS: i64 = 86_400_000;
 
     #[test]
     fn known_times_are_read_and_written() {

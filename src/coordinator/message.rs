@@ -9,6 +9,7 @@ use std::sync::Arc;
 use bytes::{BufMut, Bytes, BytesMut};
 
 use ottla_base::ids::KafkaUuid;
+use ottla_base::varint::put_varint;
 
 /// The longest string of a version that is not flexible, in bytes of UTF-8. Kafka refuses longer ones while it parses a
 /// request; whatever takes names from a request keeps to it, and writing asserts it.
@@ -146,12 +147,8 @@ impl MessageWriter {
         }
     }
 
-    fn varint(&mut self, mut value: u32) {
-        while value >= 0x80 {
-            self.bytes.put_u8((value & 0x7f) as u8 | 0x80);
-            value >>= 7;
-        }
-        self.bytes.put_u8(value as u8);
+    fn varint(&mut self, value: u32) {
+        put_varint(&mut self.bytes, value.into());
     }
 
     /// Ends a structure with its tagged fields, in the order of their tags.

@@ -13,6 +13,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::{KafkaUuid, TopicId};
 use ottla_config::Config;
 use ottla_encryption::KeyError;
+use ottla_metadata::maintenance_broker;
 use ottla_metadata::{ClusterImage, Metadata, Order, OrderKind, OrderState, OrderWork, awaited_by, earlier_ids};
 use ottla_partitions::Partitions;
 
@@ -172,7 +173,7 @@ impl Duties {
 
     /// The manifest outlives `ottla.tier.url`. The broker that would keep the tier then reports that none does.
     async fn give_up_tier(&mut self, image: &ClusterImage) {
-        let keeper = || image.brokers.iter().map(|broker| broker.id).find(|id| image.brokers.is_active(*id));
+        let keeper = || maintenance_broker(&image.brokers);
         let is_due = !self.has_tier && ottla_metadata::has_bucket(image) && keeper() == Some(self.partitions.node());
         self.given_up = image.orders.open_in_tier().next().filter(|_| is_due).map(|state| state.order.id);
         let Some(order) = self.given_up else { return };

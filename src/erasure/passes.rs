@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use crate::FAILED_PAUSE;
 use ottla_base::env::Env;
 use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
+use ottla_base::pacing::time_at_rate;
 use ottla_config::Config;
 use ottla_metadata::Orders;
 use ottla_partitions::{Partitions, RewriteTurn};
@@ -99,8 +100,7 @@ impl Passes {
 
 /// How long to wait after a step to keep to the rate. A rate of 0 or below is no limit.
 fn pause_after(worked: Duration, bytes: u64, bytes_per_second: f64) -> Duration {
-    let at_rate = Duration::try_from_secs_f64(bytes as f64 / bytes_per_second).unwrap_or_default();
-    at_rate.saturating_sub(worked).min(PAUSE_MAX)
+    time_at_rate(bytes, bytes_per_second).saturating_sub(worked).min(PAUSE_MAX)
 }
 
 #[cfg(test)]

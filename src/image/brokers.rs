@@ -229,3 +229,9 @@ impl Brokers {
         broker.map(Arc::make_mut).ok_or_else(|| format!("broker {id} is not registered at epoch {epoch}"))
     }
 }
+
+/// The active broker with the lowest ID. It runs the duties that one broker performs for the whole cluster: tier
+/// maintenance, archiving completed jobs, and synchronizing mirrors.
+pub fn maintenance_broker(brokers: &Brokers) -> Option<BrokerId> {
+    brokers.iter().map(|broker| broker.id).find(|id| brokers.is_active(*id))
+}

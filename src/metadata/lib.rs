@@ -1,8 +1,22 @@
-//! What the cluster has agreed on, and the one way to change it.
+//! Cluster metadata: the controller, which makes every change to it, and the Raft quorum that replicates it.
 //!
-//! A *record* is a fact in the metadata log. The *image* is the result of replaying all records (`ottla_image`). The
-//! *controller* decides about requests (`controller`): the waiting requests form a *round*, which is one entry of the
-//! Raft log (`quorum`). `node` puts them together.
+//! A *record* is one change in the metadata log. The *image* is the result of replaying all records (`ottla_image`).
+//! The controller decides all pending requests together as a *round*, which becomes one Raft log entry.
+//!
+//! Main modules:
+//! * `controller`: the rules for each kind of change, and the controller's background tasks.
+//! * `quorum`: Raft, the only module that uses openraft.
+//! * `gate`: feature levels and broker capabilities.
+//! * `remote`: a broker's requests to the active controller.
+//! * `node`: combines these parts for one node.
+//!
+//! Invariants:
+//! * A round is applied only if it was decided from the current image.
+//! * The controller writes no record that a registered broker or a voter does not support.
+//! * A single node is a quorum with one voter, and uses the same code as a cluster.
+//!
+//! Main test suites: `cluster`, `chaos`, `restarts`, `operations`, `runbooks`, `balancing`, `feature-gate`.
+//! `compat-tests/run.py --list --for src/metadata` lists all of them.
 
 mod archived_erasures;
 #[cfg(test)]
@@ -63,7 +77,7 @@ pub use ottla_base::meta_store::{MemoryStore, MetaStore, StoreWrite};
 pub use ottla_image::acls::Acls;
 pub use ottla_image::acls::{memory_of_acls, memory_of_new_acl};
 pub use ottla_image::balancing::{is_own_move, own_moves, removed_incarnation};
-pub use ottla_image::brokers::{Broker, BrokerChange, Brokers, Endpoint};
+pub use ottla_image::brokers::{Broker, BrokerChange, Brokers, Endpoint, maintenance_broker};
 pub use ottla_image::client_quotas::{
     CONNECTION_CREATION_RATE, CONSUMER_BYTE_RATE, CONTROLLER_MUTATION_RATE, ClientQuotas, PRODUCER_BYTE_RATE,
     QuotaEntity, QuotaFilter, QuotaMap, QuotaMatch, QuotaName, QuotaValue, REQUEST_PERCENTAGE, part as quota_part,

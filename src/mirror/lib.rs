@@ -1,13 +1,24 @@
-//! Mirrors: topics that are copied from another cluster with their offsets, until a stop makes them writable
-//! (decision 28).
+//! Mirroring: copies topics from another cluster and preserves their offsets. Mirrored topics are read-only until the
+//! cutover, which the code calls a *stop* (decision 28).
 //!
 //! ```text
-//!  orders ──> the controller (`MirrorChange`) ──> the image ──> on every broker:  copying, for what it leads
-//!                                                               on the first one: syncing, for all else, and the stop
+//!  orders ──> the controller (`MirrorChange`) ──> the metadata image ──> copying, on every broker
+//!                                                                        syncing, on one broker
 //! ```
 //!
-//! Invariants: a mirror only reads its source. What must outlast a broker is in the metadata or in the logs. A cluster
-//! without mirrors has one task, which waits for images.
+//! Main modules:
+//! * `orders` validates mirror commands and turns them into changes for the controller.
+//! * `copying` fetches records for the partitions that this broker leads.
+//! * `syncing` copies everything else, such as topics, settings and group offsets, and performs the cutover. It runs on
+//!   the active broker with the lowest ID.
+//! * `report` provides a mirror's status.
+//!
+//! Invariants:
+//! * A mirror never writes to its source.
+//! * All state that must survive a broker failure is in the cluster metadata or in the logs.
+//! * Without mirrors, the only task is one that waits for metadata changes.
+//!
+//! Test suites in `compat-tests`: `mirroring`, `moving`.
 
 mod copying;
 mod identity;
@@ -29,6 +40,7 @@ use link::{MirrorLink, MirrorStatus, OwnedTask};
 use ottla_admin::mirrors::{MirrorOrder, MirrorSource, MirrorsReport};
 use ottla_base::env::spawn_vital;
 use ottla_base::error::ApiError;
+use ottla_metadata::maintenance_broker;
 use ottla_metadata::{ClusterImage, MirrorDefinition};
 
 /// The mirrors as one broker runs them.
@@ -81,7 +93,7 @@ impl Mirrors {
 
     fn follow(&self, image: &ClusterImage) {
         let defined: BTreeMap<&str, MirrorDefinition> = MirrorDefinition::all(image).collect();
-        let first = image.brokers.iter().map(|broker| broker.id).find(|id| image.brokers.is_active(*id));
+        let first = maintenance_broker(&image.brokers);
         let mut running = self.running.lock();
         running.retain(|name, it| defined.get(name.as_str()).is_some_and(|defined| defined.source == it.source));
         for (name, definition) in &defined {

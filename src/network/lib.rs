@@ -1,15 +1,23 @@
-//! Sockets: listeners, connections and their limits.
+//! The Kafka listeners, their connections and their limits.
 //!
 //! ```text
 //! Listeners::bind ──► serve ──► accept loop per listener ──► connection task per client
 //!                                 slots · pace                 frame ─ budget ─ dispatch ─ queue ─ write
 //! ```
 //!
-//! Binding and serving are two steps, because the ports are needed to register the broker and the broker is needed to
-//! serve.
+//! Binding and serving are separate steps, because the broker needs its ports to register, and requests can be served
+//! only once the broker exists.
 //!
-//! Invariants: this crate reads no more of a request than its API key; it passes each frame to the given [`Dispatch`].
-//! After [`Network::stop`] no connection is open and no port is bound.
+//! Main modules:
+//! * `connection` reads frames and writes responses in request order.
+//! * `opening` performs the TLS handshake.
+//! * `limits`, `slots` and `budget` limit the number of connections and the memory of in-flight requests.
+//!
+//! Invariants:
+//! * This crate reads only the API key of a request, and passes each frame to the given [`Dispatch`].
+//! * After [`Network::stop`], no connection is open and no port is bound.
+//!
+//! Test suites in `compat-tests`: `sick-disks`, `java`, `python-confluent`, `security`, `hostile`.
 
 mod budget;
 mod bursts;
@@ -44,6 +52,7 @@ use ottla_api::authentication::SaslSession;
 use ottla_api::context::{Connection, Services};
 use ottla_api::dispatch::{self, DispatchOutcome};
 use ottla_base::env::{BoxFuture, Duplex, Env, Listener, spawn_vital};
+use ottla_base::pacing::{Pacer, time_at_rate};
 use ottla_broker::audit_limit::AuditLimit;
 use ottla_broker::facts::refusals::Refusals;
 use ottla_broker::quotas::Quotas;
@@ -144,7 +153,7 @@ impl Listeners {
             quotas,
             refusals: self.refusals,
             slots: Slots::default(),
-            rate: ConnectionRate::new(self.env.now()),
+            rate: ConnectionRate::default(),
             delayed_closes: Arc::new(AtomicUsize::new(0)),
             handshakes: opening::HandshakeTurns::new(),
             failed_handshakes: AuditLimit::new(opening::FAILURES_LOGGED_MAX),
@@ -155,7 +164,7 @@ impl Listeners {
         });
         for (bound, stats) in self.bound.into_iter().zip(&stats.listeners) {
             tracing::info!(listener = &*bound.name, address = %bound.address, "listening");
-            let rate = ConnectionRate::new(shared.env.now());
+            let rate = ConnectionRate::default();
             let accepting = Acceptor { shared: Arc::clone(&shared), bound, stats: Arc::clone(stats), rate };
             spawn_vital(&shared.env, "listener", accepting.run());
         }
@@ -198,20 +207,13 @@ struct NetworkState {
 }
 
 /// A limit of connections per second.
-struct ConnectionRate(Mutex<Instant>);
+#[derive(Default)]
+struct ConnectionRate(Mutex<Pacer>);
 
 impl ConnectionRate {
-    fn new(now: Instant) -> ConnectionRate {
-        ConnectionRate(Mutex::new(now))
-    }
-
     /// The time at which the next connection may be accepted.
     fn next(&self, now: Instant, per_second_max: u32) -> Instant {
-        let gap = Duration::from_secs(1).checked_div(per_second_max).unwrap_or(Duration::ZERO);
-        let mut next = self.0.lock();
-        let allowed = (*next).max(now);
-        *next = allowed + gap;
-        allowed
+        self.0.lock().reserve(now, time_at_rate(1, per_second_max.into())).start
     }
 }
 

@@ -16,6 +16,8 @@ use hyper::http::request::Builder;
 use hyper::http::uri::Authority;
 use hyper::{Method, Request, Response, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
+use percent_encoding::percent_decode_str;
+use url::Url;
 
 use ottla_base::env::{BoxFuture, Duplex, Env};
 use ottla_config::Proxy;
@@ -200,8 +202,10 @@ impl Exchange<'_> {
         let stream = self.env.net().connect(address.host().trim_matches(['[', ']']), address.port_u16().unwrap_or(80));
         let mut request = Request::builder();
         if let Some(user) = user {
-            request =
-                request.header(header::PROXY_AUTHORIZATION, format!("Basic {}", BASE64.encode(percent_decoded(user))));
+            request = request.header(
+                header::PROXY_AUTHORIZATION,
+                format!("Basic {}", BASE64.encode(Vec::from_iter(percent_decode_str(user)))),
+            );
         }
         Ok((stream.await.map_err(passing)?, request))
     }
@@ -258,18 +262,6 @@ fn refusal(status: StatusCode, reason: &str) -> WebFailure {
     WebFailure { why: format!("HTTP {status}{reason}"), may_pass }
 }
 
-fn percent_decoded(text: &str) -> Vec<u8> {
-    let mut parts = text.split('%');
-    let mut bytes = parts.next().unwrap_or_default().as_bytes().to_vec();
-    for part in parts {
-        match part.split_at_checked(2).and_then(|(code, rest)| Some((u8::from_str_radix(code, 16).ok()?, rest))) {
-            Some((byte, rest)) => bytes.extend([byte].into_iter().chain(rest.bytes())),
-            None => bytes.extend([b'%'].into_iter().chain(part.bytes())),
-        }
-    }
-    bytes
-}
-
 /// An address, taken apart.
 struct WebTarget {
     uri: Uri,
@@ -303,14 +295,8 @@ impl WebTarget {
 
     /// The address that `location` means in an answer from here.
     fn joined(&self, location: &str) -> String {
-        let (scheme, authority, path) = (self.scheme(), &self.authority, self.uri.path());
-        match location {
-            _ if location.split(['/', '?']).next().is_some_and(|first| first.contains(':')) => location.to_owned(),
-            _ if location.starts_with("//") => format!("{scheme}:{location}"),
-            _ if location.starts_with('/') => format!("{scheme}://{authority}{location}"),
-            _ if location.starts_with('?') => format!("{scheme}://{authority}{path}{location}"),
-            _ => format!("{scheme}://{authority}{}/{location}", path.rsplit_once('/').unwrap_or_default().0),
-        }
+        let base = Url::parse(&format!("{}://{}{}", self.scheme(), self.authority, self.uri.path()));
+        base.and_then(|base| base.join(location)).map_or_else(|_| location.to_owned(), String::from)
     }
 }
 
@@ -327,6 +313,5 @@ mod tests {
             ["http://x/y", "https://x/y", "https://a:1/y?z=a://", "https://a:1/b/y", "https://a:1/b/c?y"]
         );
         assert!(WebTarget::of("file://a/b").is_err());
-        assert_eq!(percent_decoded("u%40x:5%"), b"u@x:5%");
     }
 }

@@ -15,6 +15,7 @@ use super::batch_header::BatchHeader;
 use super::compression::{self, Codec, DECODED_BYTES_MAX};
 use super::constants::{HEADER_BYTES, MAGIC};
 use ottla_base::ids::Offset;
+use ottla_base::varint::put_varint;
 
 /// A record header (KIP-82).
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -547,12 +548,7 @@ fn zigzag(value: i64) -> u64 {
 }
 
 fn put_varlong(out: &mut BytesMut, value: i64) {
-    let mut rest = zigzag(value);
-    while rest >= 0x80 {
-        out.put_u8(rest as u8 | 0x80);
-        rest >>= 7;
-    }
-    out.put_u8(rest as u8);
+    put_varint(out, zigzag(value));
 }
 
 fn varlong_bytes(value: i64) -> usize {

@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use aws_lc_rs::{digest, hmac};
 use base64::Engine;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, utf8_percent_encode};
 
 use super::{bearer, jaas};
 use ottla_base::ids::WallMillis;
@@ -130,12 +131,8 @@ fn signed_query(host: &str, region: &str, keys: &AwsKeys<'_>, now_ms: WallMillis
 }
 
 fn encoded(query: &[(&str, String)]) -> String {
-    let escape = |byte: u8| match byte.is_ascii_alphanumeric() || b"-_.~".contains(&byte) {
-        true => char::from(byte).to_string(),
-        false => format!("%{byte:02X}"),
-    };
-    Vec::from_iter(query.iter().map(|(key, value)| format!("{key}={}", String::from_iter(value.bytes().map(escape)))))
-        .join("&")
+    const ESCAPED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.').remove(b'~');
+    Vec::from_iter(query.iter().map(|(key, value)| format!("{key}={}", utf8_percent_encode(value, ESCAPED)))).join("&")
 }
 
 fn hex(bytes: &[u8]) -> String {

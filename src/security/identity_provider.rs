@@ -274,10 +274,5 @@ fn web_access(key: &str, url: &str, entry: &LoginEntry, around: Surroundings<'_>
 
 /// A value in a form of the web.
 pub fn form_encoded(text: &str) -> String {
-    let encoded = |byte: u8| match byte {
-        b' ' => "+".to_owned(),
-        _ if byte.is_ascii_alphanumeric() || b"-_.*".contains(&byte) => char::from(byte).to_string(),
-        _ => format!("%{byte:02X}"),
-    };
-    text.bytes().map(encoded).collect()
+    url::form_urlencoded::byte_serialize(text.as_bytes()).collect()
 }

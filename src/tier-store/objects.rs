@@ -101,7 +101,7 @@ impl Shelf for ObjectShelf {
 
     /// Of the statuses 4xx, only a timeout, a conflict and throttling are.
     fn is_transient(&self, why: &str) -> bool {
-        let status = why.split_once(STATUS).and_then(|(_, rest)| rest.trim_start().get(..3)?.parse::<u16>().ok());
+        let status = why.split(STATUS).skip(1).find_map(|rest| rest.strip_prefix(' ')?.get(..3)?.parse::<u16>().ok());
         status.is_none_or(|status| matches!(status, 408 | 409 | 429 | 500..) || why.contains("RequestTimeout"))
     }
 

@@ -14,6 +14,7 @@ use ottla_base::version::LEVEL_TIER_INDEXES;
 use ottla_config::{Config, TopicSettings, later_settings};
 use ottla_metadata::gate::capabilities::Capability;
 use ottla_metadata::gate::levels::finalized_level;
+use ottla_metadata::maintenance_broker;
 use ottla_metadata::tier::{Pack, PackId};
 use ottla_metadata::{ClusterImage, ManifestChange, Metadata, ResourceKind, TierChange, change_manifest};
 use ottla_partitions::Partitions;
@@ -73,7 +74,7 @@ impl TierParts {
 
     /// True if this is the active broker with the lowest id.
     pub(crate) fn is_keeper(&self, image: &ClusterImage) -> bool {
-        active_brokers(image).next() == Some(self.partitions.node()) && self.is_registered(image)
+        maintenance_broker(&image.brokers) == Some(self.partitions.node()) && self.is_registered(image)
     }
 
     /// Tells whether a pack or an index with a number is this broker's to work on. Before tier format 2, all are the

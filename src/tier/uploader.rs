@@ -19,6 +19,7 @@ use crate::tier_parts::TierParts;
 use crate::upload_turns::{UploadRank, UploadTurns};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::LeaderEpoch;
+use ottla_base::pacing::time_at_rate;
 use ottla_metadata::tier::{RemoteId, RemoteKind};
 use ottla_metadata::{ClusterImage, LogChange, TierChange, Upload};
 use ottla_partitions::{Partition, UploadRange};
@@ -140,7 +141,7 @@ impl Uploader {
             let (now, rate) = (parts.env.now(), copy_rate(parts));
             // Under a quota, a pack is what it allows in an interval.
             let pack_bytes = ((rate * parts.interval().as_secs_f64().max(1.0)) as usize).min(PACK_BYTES);
-            let allowed = self.sent.map_or(now, |(at, bytes)| at + Duration::from_secs_f64(f64::from(bytes) / rate));
+            let allowed = self.sent.map_or(now, |(at, bytes)| at + time_at_rate(bytes.into(), rate));
             let left: u64 = jobs.iter().map(|job| job.range.bytes.min(job.bytes_left)).sum();
             let is_worth_it = !jobs.is_empty() && (drains || left >= pack_bytes as u64);
             let goes_on = outcome.is_ok() && is_worth_it && now < round_end;

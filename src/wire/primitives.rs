@@ -6,6 +6,7 @@
 use bytes::{BufMut, BytesMut};
 
 use super::Malformed;
+use ottla_base::varint::put_varint;
 
 /// A position in bytes that came from outside.
 #[derive(Clone)]
@@ -111,12 +112,8 @@ impl<'a> Cursor<'a> {
 }
 
 /// Writes an unsigned integer of seven bits per byte.
-pub fn put_unsigned_varint(out: &mut BytesMut, mut value: u32) {
-    while value >= 0x80 {
-        out.put_u8(value as u8 | 0x80);
-        value >>= 7;
-    }
-    out.put_u8(value as u8);
+pub fn put_unsigned_varint(out: &mut BytesMut, value: u32) {
+    put_varint(out, value.into());
 }
 
 /// Writes the length in front of a string, or null. A string longer than the form can carry is a bug of the caller.

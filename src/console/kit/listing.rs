@@ -186,7 +186,8 @@ impl<'a, T> Listing<'a, T> {
     }
 
     fn filter_form(&self, first_page: &Link, filter: &str) -> Markup {
-        let (name, label) = (self.parameter("q"), format!("Filter {}", self.title.to_lowercase()));
+        let (name, label) =
+            (self.parameter("q"), format!("Filter {}", self.title.to_lowercase().replace("acls", "ACLs")));
         html! {
             form.search role="search" aria-label=(self.title) {
                 @for (other, value) in first_page.parameters() { @if *other != name { (hidden(other, value)) } }

@@ -10,6 +10,7 @@ use tokio::time::Instant;
 use super::progress::PartitionCopy;
 use crate::link::MirrorLink;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicName};
+use ottla_base::pacing::{Pacer, time_at_rate};
 use ottla_client::{KafkaClient, PartitionName};
 use ottla_metadata::{ClusterImage, MirroredTopic};
 use ottla_partitions::Partition;
@@ -38,7 +39,7 @@ pub struct CopyShared {
     /// The source may have other leaders, or other topics.
     pub is_stale: Notify,
     /// When what was fetched is paid for, and at which `mirror.replication.throttled.rate`.
-    debt: Mutex<Option<(Instant, u64)>>,
+    debt: Mutex<Option<(Pacer, u64)>>,
 }
 
 impl CopyItem {
@@ -73,8 +74,9 @@ impl CopyShared {
         let (Some(rate), env) = (self.rate(), self.link.env()) else { return };
         let until = {
             let mut debt = self.debt.lock();
-            let from = debt.filter(|(_, at)| *at == rate).map_or(began, |(until, _)| until.max(began));
-            debt.insert((from + Duration::from_secs_f64(bytes as f64 / rate as f64), rate)).0
+            debt.take_if(|(_, earlier_rate)| *earlier_rate != rate);
+            let (pacer, _) = debt.get_or_insert((Pacer::default(), rate));
+            pacer.reserve(began, time_at_rate(bytes as u64, rate as f64)).end
         };
         while env.now() < until && self.rate() == Some(rate) {
             env.sleep_until(until.min(env.now() + RATE_LOOK)).await;

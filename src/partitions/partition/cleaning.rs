@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::time::Instant;
 
 use super::disk_write::DiskWrite;
 use super::log_work::LogWork;
@@ -17,6 +16,7 @@ use super::topic_settings::{chunk_span, segment_span};
 use super::{Core, Partition};
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, WallMillis};
+use ottla_base::pacing::{Pacer, time_at_rate};
 use ottla_records::clean::Horizon;
 use ottla_storage::compaction::{Dirt, DirtRules, Pass, Rewrite};
 use ottla_storage::engine::IoClass;
@@ -59,27 +59,21 @@ pub struct PassFigures {
 /// Limits how fast compactions read and write (`log.cleaner.io.max.bytes.per.second`; Kafka's `Throttler`).
 pub struct CleanerThrottle {
     bytes_per_second: f64,
-    /// Until then, the bytes so far use up the rate.
-    paid_at: Mutex<Instant>,
+    pacer: Mutex<Pacer>,
 }
 
 impl CleanerThrottle {
-    pub fn new(env: &Env, bytes_per_second: f64) -> CleanerThrottle {
-        CleanerThrottle { bytes_per_second, paid_at: Mutex::new(env.now()) }
+    pub fn new(_env: &Env, bytes_per_second: f64) -> CleanerThrottle {
+        CleanerThrottle { bytes_per_second, pacer: Mutex::default() }
     }
 
     /// Counts `bytes` that were read or written, and waits for as long as they take at the limit.
     pub async fn wait(&self, env: &Env, bytes: u64) {
-        let seconds = bytes as f64 / self.bytes_per_second;
-        // A rate of 0 or below means no limit, as in Kafka.
-        if !(seconds > 1e-6 && seconds.is_finite()) {
+        let cost = time_at_rate(bytes, self.bytes_per_second).min(Duration::from_secs(3600));
+        if cost <= Duration::from_micros(1) {
             return;
         }
-        let until = {
-            let mut paid_at = self.paid_at.lock();
-            *paid_at = (*paid_at).max(env.now()) + Duration::from_secs_f64(seconds.min(3600.0));
-            *paid_at
-        };
+        let until = self.pacer.lock().reserve(env.now(), cost).end;
         env.sleep_until(until).await;
     }
 }

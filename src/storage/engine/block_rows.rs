@@ -15,6 +15,7 @@ use super::rows::{RowView, visit_decoded};
 use super::value_format::ValuePlace;
 use super::write::{Op, StorageFailure};
 use crate::keys::{Family, Key};
+use ottla_base::varint::{put_varint, take_varint};
 
 const PACKED: u8 = 2;
 /// A row is decoded whole for any of its blocks, and its blocks are read together when they are copied.
@@ -184,24 +185,8 @@ fn unzigzag(value: u64) -> i64 {
     (value >> 1) as i64 ^ -((value & 1) as i64)
 }
 
-fn put_varint(row: &mut Vec<u8>, mut value: u64) {
-    while value >= 0x80 {
-        row.push(value as u8 | 0x80);
-        value >>= 7;
-    }
-    row.push(value as u8);
-}
-
 fn varint(rest: &mut &[u8]) -> Option<u64> {
-    let mut value = 0;
-    for shift in (0..64).step_by(7) {
-        let byte = rest.try_get_u8().ok()?;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte < 0x80 {
-            return Some(value);
-        }
-    }
-    None
+    take_varint(rest, 64)
 }
 
 #[cfg(test)]

@@ -4,6 +4,7 @@
 //! Invariants: pure; reading never panics.
 
 use crate::keys::Family;
+use ottla_base::varint::{put_varint, take_varint};
 
 const DELETION: u8 = 0x04;
 const VALUE: u8 = 0x05;
@@ -73,12 +74,8 @@ impl RowChanges {
         self.bytes.extend_from_slice(key);
     }
 
-    fn put_varint(&mut self, mut value: usize) {
-        while value >= 0x80 {
-            self.bytes.push(value as u8 | 0x80);
-            value >>= 7;
-        }
-        self.bytes.push(value as u8);
+    fn put_varint(&mut self, value: usize) {
+        put_varint(&mut self.bytes, value as u64);
     }
 }
 
@@ -110,16 +107,7 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<RowChange<'_>>, &'static str> {
 }
 
 fn varint(rest: &mut &[u8]) -> Result<u64, &'static str> {
-    let mut value = 0u64;
-    for shift in (0..35).step_by(7) {
-        let (&byte, after) = rest.split_first().ok_or("a row change is truncated")?;
-        *rest = after;
-        value |= u64::from(byte & 0x7f) << shift;
-        if byte & 0x80 == 0 {
-            return Ok(value);
-        }
-    }
-    Err("a row change has an invalid length")
+    take_varint(rest, 32).ok_or("a row change is truncated or has an invalid length")
 }
 
 fn string<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], &'static str> {

@@ -28,6 +28,7 @@ use super::store::Store;
 use super::value_format::{self, FileNumber, SEALED, VALUES, folder_of};
 use super::write::{StorageFailure, io_failed};
 use crate::keys::Family;
+use ottla_base::pacing::time_at_rate;
 use ottla_base::sabotage::{self, RepairSabotage};
 
 /// The size of one read.
@@ -111,9 +112,9 @@ impl ScrubPace {
         let (read, before) = *self.progress.lock();
         *self.progress.lock() = (read + bytes, used);
         let Some(rate) = self.bytes_per_second else { return Ok(()) };
-        let seconds = bytes as f64 / rate.max(1) as f64 * if used == before { 1.0 } else { BUSY_DIVISOR };
+        let pause = time_at_rate(bytes, rate.max(1) as f64 / if used == before { 1.0 } else { BUSY_DIVISOR });
         // The limit keeps a step short enough for a change of the rate to take effect.
-        let is_open = self.lane.sleep_unless_closed(Duration::from_secs_f64(seconds.min(10.0)));
+        let is_open = self.lane.sleep_unless_closed(pause.min(Duration::from_secs(10)));
         if is_open { Ok(()) } else { Err(io::ErrorKind::ConnectionAborted.into()) }
     }
 }

@@ -175,12 +175,8 @@ impl PartitionLog {
 
     fn check_fit(&mut self, first: &BatchHeader) -> Result<(), FollowerRefused> {
         let log_end = self.state.log_end;
-        if self.epochs.latest().is_some_and(|latest| first.leader_epoch < latest) {
-            let why = format!(
-                "leader epoch {} is lower than the latest epoch {:?}",
-                first.leader_epoch,
-                self.epochs.latest()
-            );
+        if let Some(latest) = self.epochs.latest().filter(|latest| first.leader_epoch < *latest) {
+            let why = format!("leader epoch {} is lower than the latest epoch {latest}", first.leader_epoch);
             return Err(FollowerRefused::Unsound(why));
         }
         // An empty log may begin inside a batch: DeleteRecords moves the leader's start there.

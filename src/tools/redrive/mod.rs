@@ -36,6 +36,7 @@ use self::trust::{OriginUse, TrustedOrigins, suspicion_group};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_base::pacing::time_at_rate;
 use ottla_client::{CommittedOffset, Connector, IdempotentProducer, KafkaClient, is_fault_of_records};
 use ottla_records::BatchBuilder;
 use ottla_records::compression::Codec;
@@ -211,7 +212,7 @@ impl RedriveRun<'_> {
     /// Keeps to the rate, and says how far the run is.
     async fn pace(&mut self) {
         if let Some(rate) = self.plan.rate.filter(|_| !self.plan.is_dry_run) {
-            let due = Duration::from_secs_f64(self.report.sent() as f64 / f64::from(rate.max(1)));
+            let due = time_at_rate(self.report.sent(), rate.max(1).into());
             self.env.sleep_until(self.began + due).await;
         }
         self.progress.sent = self.report.sent();

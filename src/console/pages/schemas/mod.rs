@@ -5,6 +5,7 @@
 mod difference;
 
 use std::cell::OnceCell;
+use std::time::Duration;
 
 use maud::{Markup, html};
 use serde::Deserialize;
@@ -18,6 +19,9 @@ use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageFailure, PageOutcome
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{counted, grouped, printable};
 use ottla_registry::RegistrySnapshot;
+
+/// Comparing two unrelated schemas takes quadratic time.
+const DIFFERENCE_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Unchanged lines that stand on each side of a change.
 const CONTEXT_LINES: usize = 6;
@@ -123,7 +127,7 @@ async fn difference(visit: Visit) -> PageOutcome {
         let before = versions.iter().rev().copied().find(|other| *other < new.version).unwrap_or(new.version);
         let old = version(schemas, subject, Some(visit.number("from", "From")?.unwrap_or(before)))?;
         let (old_text, new_text) = (old.compared(), new.compared());
-        let changes = line_changes(&old_text, &new_text);
+        let changes = line_changes(&old_text, &new_text, visit.client().env().now() + DIFFERENCE_TIMEOUT);
         let count = |wanted| changes.iter().filter(|(change, _)| *change == wanted).count() as u64;
         let (added, removed) = (count(LineChange::Added), count(LineChange::Removed));
         let choice = |name, label, chosen: i32| {
