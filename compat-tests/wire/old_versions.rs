@@ -55,7 +55,7 @@ fn the_setting_that_a_refusal_names_serves_the_version_at_once() {
         assert_eq!(lowest(&mut client, api.key), version + 1, "{}", api.name);
         assert!(!is_answered(&broker, api.key, version), "{}", api.name);
         let (reason, commands) = refusal(&broker, api.name);
-        assert!(reason.contains(&format!("{} in version {version},", api.name)), "{reason}");
+        assert!(reason.contains(&format!("{} version {version},", api.name)), "{reason}");
         let helps = api.name != "OffsetFetch";
         let command = helps.then(|| format!("ottla configs set --cluster {OLD_VERSIONS}=true"));
         assert_eq!((reason.contains(OLD_VERSIONS), commands), (helps, Vec::from_iter(command)), "{reason}");
@@ -69,7 +69,7 @@ fn the_setting_that_a_refusal_names_serves_the_version_at_once() {
     for (key, name, version) in [(0, "Produce", 2), (1, "Fetch", 3)] {
         assert!(!is_answered(&broker, key, version), "{name}");
         let (reason, commands) = refusal(&broker, name);
-        assert!(reason.contains("No setting serves") && commands.is_empty(), "{reason}");
+        assert!(reason.contains("Its message format is not supported") && commands.is_empty(), "{reason}");
     }
     assert_eq!(lowest(&mut client, 1), 4);
 }

@@ -101,7 +101,7 @@ impl World {
     fn meet_later(&mut self, survivor: usize, lost: &[usize]) -> Verdict {
         let nodes = self.cluster.nodes.clone();
         self.watch("two empty voters do not begin anew", |_| Ok(lost.iter().all(|index| nodes[*index].is_ready())))?;
-        nodes.iter().for_each(|node| node.may_end_with("another history of this cluster"));
+        nodes.iter().for_each(|node| node.may_end_with("a different metadata history"));
         self.sim().bounce(NODES[survivor]);
         self.watch("two histories have met, and the newer one still serves", |_| {
             // The survivor ends, too, unless the others end before their answers have left.

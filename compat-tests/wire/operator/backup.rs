@@ -160,7 +160,7 @@ fn a_backup_that_only_the_broker_sees_is_a_failure() {
     let made = run(&["backup", "--data-dir", data.to_str().unwrap(), &private]);
     assert!(backup.join("backup.json").exists(), "{}", text(&made.stderr));
     assert_eq!(made.status.code(), Some(1));
-    assert!(text(&made.stderr).contains("the backup is not here"), "{}", text(&made.stderr));
+    assert!(text(&made.stderr).contains("backup not found"), "{}", text(&made.stderr));
 }
 
 #[test]
@@ -169,7 +169,7 @@ fn nobody_to_ask_is_said() {
     let path = root.path().to_str().unwrap();
     let asked = run(&["backup", "--data-dir", path, "/nonexistent/backup"]);
     assert_eq!(asked.status.code(), Some(2));
-    assert!(text(&asked.stderr).contains("no broker answers at"), "{}", text(&asked.stderr));
+    assert!(text(&asked.stderr).contains("cannot connect to a broker at"), "{}", text(&asked.stderr));
 }
 
 #[test]

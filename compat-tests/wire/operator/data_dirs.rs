@@ -263,7 +263,7 @@ fn the_data_of_a_real_kafka_is_left_alone() {
     };
     let before = names();
     let refused = Broker::of(PROGRAM, root.path(), &[]).err().expect("a refusal");
-    assert!(refused.contains("holds data of Apache Kafka") && refused.contains("orders-0"), "{refused}");
+    assert!(refused.contains("contains Apache Kafka data") && refused.contains("orders-0"), "{refused}");
     assert_eq!(names(), before, "no file was created");
 }
 

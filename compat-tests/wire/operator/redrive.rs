@@ -57,9 +57,9 @@ fn letters_go_back_once() {
         let lines = said.lines().map(|line| line.split_whitespace().collect::<Vec<_>>().join(" "));
         (output.status.code(), lines.collect::<Vec<_>>())
     };
-    let refused = |count| format!("{count} refused: topic gone does not exist");
+    let refused = |count| format!("{count} rejected: topic gone does not exist");
     let seen = redrive(&["--dry-run"]);
-    let expected = ["FROM TOPIC TO SEND LEFT OUT REFUSED", "gone 0 0 10", "orders 20 0 0", &refused(10)];
+    let expected = ["FROM TOPIC TO SEND SKIPPED REJECTED", "gone 0 0 10", "orders 20 0 0", &refused(10)];
     assert_eq!(seen, (Some(1), expected.map(str::to_owned).to_vec()));
     assert!(stored(&mut client, &orders, 0).is_empty(), "a dry run sends nothing");
 
@@ -169,7 +169,8 @@ fn a_topic_that_was_made_anew_has_no_originals() {
     queue.client.append(&queue.orders, 0, one(at_ms, ("", "unrelated"), &[("trace", b"1")]));
     let (exit, said) = queue.redrive(&[]);
     assert_eq!(queue.sent_back(0), ["failed"]);
-    assert!(exit == Some(1) && said.contains("1 refused: topic orders has records at their offsets"), "{said}");
+    let rejected = "1 rejected: the records at the original offsets in topic orders are newer";
+    assert!(exit == Some(1) && said.contains(rejected), "{said}");
 }
 
 #[test]
@@ -192,7 +193,8 @@ fn an_open_transaction_hides_only_the_records_of_transactions() {
     queue.give_up(now_ms(), 0, "");
     queue.give_up(now_ms(), 1, "");
     let (exit, said) = queue.redrive(&[]);
-    assert!(exit == Some(1) && said.contains("1 refused: topic orders has them behind an open transaction"), "{said}");
+    let rejected = "1 rejected: the original records in topic orders are blocked by an open transaction";
+    assert!(exit == Some(1) && said.contains(rejected), "{said}");
     assert_eq!((producer.end(true), &*producer.completed()), (code::NONE, "CompleteCommit"));
     assert_eq!(queue.redrive(&[]).0, Some(0));
     assert_eq!(queue.sent_back(0), ["behind", "undecided"]);
@@ -203,7 +205,7 @@ fn what_was_sent_is_remembered_beyond_the_retention_of_offsets() {
     let mut queue = Queue::start();
     queue.give_up(now_ms(), 0, "failed");
     let first = queue.redrive(&[]).1;
-    assert!(!queue.redrive(&[]).1.contains("remembers no earlier run"));
+    assert!(!queue.redrive(&[]).1.contains("has no progress from an earlier run"));
     let offsets = queue.client.known("__consumer_offsets");
     let commits = batches(queue.client.fetch(&offsets, 0, 0).records.unwrap());
     let commits: Vec<_> = commits.flat_map(|batch| record::records(&batch.unwrap().1).unwrap()).collect();
@@ -213,7 +215,7 @@ fn what_was_sent_is_remembered_beyond_the_retention_of_offsets() {
         assert!(value.expire_ms > Some(now_ms() + 50 * 365 * 24 * 3_600_000), "{value:?}");
     }
     assert_eq!(commits.len(), 2, "a run that sends nothing commits too");
-    assert!(first.contains("group redrive-dead remembers no earlier run"), "{first}");
+    assert!(first.contains("group redrive-dead has no progress from an earlier run"), "{first}");
 }
 
 #[test]
@@ -232,7 +234,8 @@ fn letters_of_retry_topics_and_of_streams_are_understood() {
     let streamed: [(&str, &[u8]); 2] = [("__streams.errors.topic", b"orders"), ("__streams.errors.partition", b"3")];
     queue.client.append(&queue.dead, 0, one(now_ms(), ("", "streamed"), &streamed));
     let (exit, said) = queue.redrive(&["--group", "billing"]);
-    assert!(exit == Some(1) && said.contains("1 refused: no header names their group"), "{said}");
+    let rejected = "1 rejected: the headers do not identify the consumer group";
+    assert!(exit == Some(1) && said.contains(rejected), "{said}");
     assert_eq!(queue.redrive(&["--from", "orders"]).0, Some(0));
     assert_eq!(queue.sent_back(3), ["retried trace", "streamed"]);
 }

@@ -33,7 +33,7 @@ fn an_error_names_the_file_the_line_and_the_setting() {
     let output = config_of(b"node.id=1\n\nnum.partitions=many\n");
     let said = text(&output.stderr);
     assert_eq!(output.status.code(), Some(2));
-    assert!(said.contains("many for configuration num.partitions") && said.contains("set in line 3 of /"), "{said}");
+    assert!(said.contains("many for configuration num.partitions") && said.contains("set on line 3 of /"), "{said}");
 }
 
 #[test]

@@ -143,7 +143,7 @@ fn refusals_write_nothing() {
         (&["-t", ID, "-f", "metadata.version=20", "-r", "3.9"], "Use --release-version instead of --feature"),
         (&["-t", ID, "-f", "group.version=9"], "No feature:group.version with feature level 9"),
         (&["-t", ID, "-r", "9.9"], "Unknown metadata.version '9.9'. Supported metadata.version are: 3.3-IV3, "),
-        (&["-t", ID, "-S", "SCRAM-SHA-256=[name=a]"], "--add-scram: it needs either password"),
+        (&["-t", ID, "-S", "SCRAM-SHA-256=[name=a]"], "--add-scram: specify either password"),
     ];
     for (arguments, expected) in cases {
         let (code, said) = storage(&[&["format", "--config", &file, "-s"], arguments].concat());

@@ -148,8 +148,8 @@ pub fn add_raft_voter(lab: &mut Lab, version: i16) {
     let table = [
         (None, own, directory, vec![nobody(1)], 126, "is already part of the set of voters"),
         (None, own, stranger, vec![nobody(1)], 126, "is already part of the set of voters"),
-        (None, 77, Uuid::nil(), vec![nobody(1)], 42, "has a directory id"),
-        (None, 77, stranger, vec![], 42, "listens somewhere"),
+        (None, 77, Uuid::nil(), vec![nobody(1)], 42, "must have a directory ID"),
+        (None, 77, stranger, vec![], 42, "must have at least one endpoint"),
         (None, 77, stranger, vec![nobody(1)], 7, "is not ready to receive requests"),
         (Some("elsewhere"), 77, stranger, vec![nobody(1)], 104, "not elsewhere"),
     ];
