@@ -280,7 +280,15 @@ impl RowView for RocksView<'_> {
 
     fn visit_last(&self, family: Family, range: (Key, Key), visit: &mut RowVisitor<'_>) -> Result<(), StorageFailure> {
         let mut rows = self.iterator(family, range)?;
-        rows.seek_to_last();
+        // A backward seek ignores the lower bound while it skips range deletions: in an empty range, it would pass
+        // those of all earlier logs. Only batch rows are deleted by range before they are sought.
+        let may_have_rows = family != Family::Batches || {
+            rows.seek_to_first();
+            rows.valid()
+        };
+        if may_have_rows {
+            rows.seek_to_last();
+        }
         rows.item().into_iter().for_each(|(key, row)| _ = visit(key, row));
         self.of.checked(rows.status()).map_err(failed("seek"))
     }
@@ -368,4 +376,35 @@ fn find_damage(open: &DB, pace: &dyn Fn(u64) -> bool) -> Option<String> {
 /// The text of an error of RocksDB, if it means wrong bytes or a failing disk.
 fn disk_trouble(reason: String) -> Option<String> {
     (reason.contains("Corruption:") || reason.contains(IO_ERROR)).then_some(reason)
+}
+
+#[cfg(test)]
+mod tests {
+    use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
+
+    use super::*;
+    use crate::keys::batch;
+
+    /// The key comparisons that it takes to find no batch row in the last of `logs` whose rows were all deleted.
+    fn comparisons(logs: u64) -> u64 {
+        let folder = tempfile::tempdir().unwrap();
+        let store = RocksRows::open(folder.path()).unwrap();
+        let family = family_of(&store.rows, Family::Batches).unwrap();
+        let range = |log| (batch(log, 0), batch(log, 10));
+        (1..=logs).for_each(|log| store.rows.put_cf(family, batch(log, 5), b"row").unwrap());
+        store.rows.flush_cf(family).unwrap();
+        (1..=logs).map(range).for_each(|(from, to)| store.rows.delete_range_cf(family, from, to).unwrap());
+        store.rows.flush_cf(family).unwrap();
+        set_perf_stats(PerfStatsLevel::EnableCount);
+        let mut counters = PerfContext::default();
+        counters.reset();
+        store.view().visit_last(Family::Batches, range(logs), &mut |_, _| panic!("a deleted row")).unwrap();
+        counters.metric(PerfMetric::UserKeyComparisonCount)
+    }
+
+    #[test]
+    fn a_seek_in_an_empty_log_does_not_pass_the_deletions_of_other_logs() {
+        let (few, many) = (comparisons(10), comparisons(2000));
+        assert!(few > 0 && many < 10 * few, "{few} and {many} comparisons");
+    }
 }
