@@ -13,16 +13,16 @@ use ottla_config::Loaded;
 use ottla_server::{AdminCommand, AdminResponse, SOCKET};
 
 /// What is said of a backup that the broker has made and this command cannot find.
-const ELSEWHERE: &str = "backup not found: the broker wrote it to this path in its own file system. A container has \
-    its own file system, and a service has a private /tmp and /var/tmp, which are deleted when it stops. Choose a \
-    directory that both the broker and this command can access";
+const ELSEWHERE: &str = "backup not found: the broker wrote it to this path in its own file system. A container has a \
+    separate file system, and a systemd service has a private /tmp and /var/tmp, which are deleted when it stops. \
+    Choose a directory that both the broker and this command can access";
 
 const RING_NOT_COPIED: &str = "The backup is encrypted and does not include the key ring. Copy this node's key ring \
-    now (the file key-ring in its data directory, or ottla.encryption.key.ring), and store it separately from the \
-    backup.";
+    now (the file named key-ring in its data directory, or the path in ottla.encryption.key.ring), and store the copy \
+    separately from the backup.";
 const RING_NOT_RESTORED: &str = "The directories are encrypted. Before you start the node, set \
-    ottla.encryption.root.key, and either copy the node's current key ring into one of them as key-ring or set \
-    ottla.encryption.key.ring to its path.";
+    ottla.encryption.root.key. Then either copy the node's current key ring to a file named key-ring in one of the \
+    directories, or set ottla.encryption.key.ring to its path.";
 
 /// Create a consistent backup of a running broker.
 ///
@@ -30,9 +30,9 @@ const RING_NOT_RESTORED: &str = "The directories are encrypted. Before you start
 /// and their offsets. The broker writes the backup itself, so run this command on the broker's machine, as the broker's
 /// user or as root, with the same --data-dir, --config or KAFKA_LOG_DIRS.
 ///
-/// On the same file system, immutable files are hard-linked, which makes the backup fast and small. To survive a disk
-/// failure, copy the backup elsewhere or use --copy. Check it with `ottla verify DEST`, and restore it with `ottla
-/// restore`.
+/// On the same file system, immutable files are hard-linked, which makes the backup fast and small. To protect the
+/// backup from a disk failure, copy it elsewhere or use --copy. Check the backup with `ottla verify DEST`, and restore
+/// it with `ottla restore`.
 ///
 /// Exit codes: 0 success, 1 the backup failed, 2 the broker could not be reached.
 #[derive(Args)]
@@ -104,9 +104,9 @@ fn ask(directories: &[String], order: &AdminCommand) -> Result<AdminResponse, St
 
 /// Restore data directories from a backup.
 ///
-/// The files are copied, and the backup is not modified. A broker started on the restored directories has the
-/// original's cluster ID and node ID, so do not run both under the same name on one network. To restore a single topic
-/// into a running cluster, use `ottla restore-topic`.
+/// The files are copied, and the backup is not modified. A broker started on the restored directories has the same
+/// cluster ID and node ID as the original broker, so do not run both brokers under the same name on one network. To
+/// restore a single topic into a running cluster, use `ottla restore-topic`.
 ///
 /// Exit codes: 0 success, 1 failure.
 #[derive(Args)]

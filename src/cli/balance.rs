@@ -18,8 +18,8 @@ const GOES_ON: &str =
 /// Balance replicas and leaders across the brokers.
 ///
 /// Prints a plan and starts one balancing run. The active controller reassigns a few partitions at a time, with a
-/// throttle. Its goals, in order of priority: spread replicas across racks, relieve full disks, even out each topic's
-/// replicas, and even out leaders. With ottla.balance.enable=true, the controller balances continuously.
+/// throttle. The goals, in order of priority, are to spread replicas across racks, relieve full disks, even out each
+/// topic's replicas, and even out leaders. With ottla.balance.enable=true, the controller balances continuously.
 ///
 /// Requires Describe and AlterConfigs on the cluster.
 #[derive(Args)]

@@ -67,7 +67,9 @@ impl ClientsArgs {
             let found = client.find_clients(&inquiry).await?;
             warn_of_silent(&found.silent);
             if !found.is_everybodys {
-                print_error("ottla: showing only your own clients; listing all requires Describe on the cluster");
+                print_error(
+                    "ottla: showing only your own clients; listing all clients requires Describe on the cluster",
+                );
             }
             if found.has_more {
                 print_error("ottla: warning: the list may be incomplete: a broker reached its tracking limit");

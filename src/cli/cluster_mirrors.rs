@@ -138,12 +138,12 @@ struct MirrorActionArgs {
     #[arg(long, help_heading = ACTIONS)]
     start: bool,
 
-    /// Cut over: wait until the source is idle and fully copied, then make the topics writable at the same time
+    /// Cut over: wait until the source is idle and fully copied, then make all the topics writable together
     #[arg(long, help_heading = ACTIONS)]
     stop: bool,
 
-    /// Mirror back from the Ottla cluster that took over these topics, copying only the missing records. The topics are
-    /// closed, and records that never reached the source are saved with --save and then discarded
+    /// Mirror back from the Ottla cluster that took over these topics, copying only the missing records. The local
+    /// topics become read-only. Records that never reached the source are saved to the --save file and then discarded
     #[arg(long, help_heading = ACTIONS)]
     failback: bool,
 
@@ -159,8 +159,8 @@ struct MirrorActionArgs {
     #[arg(long, help_heading = ACTIONS)]
     recover: bool,
 
-    /// Delete a mirror whose topics are stopped. The topics are kept, and the source is no longer checked for late
-    /// records
+    /// Delete a mirror whose topics are stopped. The topics are kept, and the source is no longer checked for records
+    /// written after the cutover
     #[arg(long, help_heading = ACTIONS)]
     delete: bool,
 

@@ -55,7 +55,7 @@ pub(super) struct ConsoleConsumerArgs {
     #[arg(long, value_name = "N", conflicts_with = "group")]
     partition: Option<i32>,
 
-    /// The offset to start from in that partition: a number, earliest or latest.
+    /// With --partition, the offset to start from: a number, earliest or latest.
     #[arg(long, requires = "partition", conflicts_with = "from_beginning", value_parser = offset)]
     offset: Option<LogPosition>,
 
@@ -93,7 +93,7 @@ pub(super) struct ConsoleConsumerArgs {
     #[arg(long, value_name = "CLASS")]
     key_deserializer: Option<String>,
 
-    /// The value deserializer; accepts the same classes.
+    /// The value deserializer: Kafka's class for String, Long, Integer, Short, Double or Float.
     #[arg(long, value_name = "CLASS")]
     value_deserializer: Option<String>,
 

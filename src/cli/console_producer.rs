@@ -30,7 +30,7 @@ const FIXED: [(&str, &str); 4] = [
 /// Example: kafka-console-producer --topic orders --reader-property parse.key=true --reader-property key.separator=:
 ///
 /// As in Kafka, a record that the broker rejects for its size or content is reported and skipped, and the exit code is
-/// still 0. With --sync, the command exits with code 1 instead, as `ottla produce` always does.
+/// still 0. With --sync, a rejected record makes the command exit with code 1, like `ottla produce`.
 #[derive(Args)]
 #[command(infer_long_args = true)]
 pub(super) struct ConsoleProducerArgs {

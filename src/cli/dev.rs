@@ -44,7 +44,7 @@ pub(super) struct DevArgs {
     #[arg(long)]
     free_ports: bool,
 
-    /// The port for Kafka clients, even with --free-ports. Additional nodes use the following ports.
+    /// The port for Kafka clients; takes precedence over --free-ports. Additional nodes use consecutive ports.
     #[arg(long, value_parser = value_parser!(u16).range(1..))]
     port: Option<u16>,
 

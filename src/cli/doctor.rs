@@ -26,7 +26,8 @@ pub(super) struct Doctor {
     address: Option<String>,
 
     /// Also test writes: create a topic with a random name, produce to it with every codec and with idempotence, read
-    /// it back, and delete it. In a cluster, specify the broker's advertised address so that it can be made the leader.
+    /// it back, and delete it. In a cluster, specify the broker's advertised address so that the broker can be made the
+    /// topic's leader.
     #[arg(long)]
     write: bool,
 

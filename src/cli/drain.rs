@@ -184,7 +184,7 @@ fn stuck(brokers: &[i32], obstacles: &[Obstacle]) -> String {
     let (reasons, ids) = (reasons(obstacles), id_list(brokers, " "));
     format!(
         "The drain is stuck.{reasons}\nIt stays active, moves the replicas that it can, and resumes automatically once \
-         this is resolved. Until then, new topics get no replicas on draining brokers, so creating a topic that needs \
-         every broker fails. To cancel the drain, run `ottla drain {ids} --cancel`."
+         the problem is resolved. Until then, new topics get no replicas on draining brokers, so creating a topic that \
+         needs every broker fails. To cancel the drain, run `ottla drain {ids} --cancel`."
     )
 }

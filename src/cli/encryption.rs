@@ -18,8 +18,9 @@ use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_tools::receipt::root_keys;
 
-const SAME_ROOT: &str = "the root key has not changed, so do not remove it. List the new key first in the root key \
-    source of every node. If the source is an environment variable, restart the nodes and then add --restarted";
+const SAME_ROOT: &str = "the root key has not changed, so do not remove the old key. List the new key first in the \
+    root key source of every node. If the source is an environment variable, restart the nodes and then add \
+    --restarted";
 const PRICE_OF_DELETED: &str = "All backups of deleted encrypted topics will become unreadable.";
 
 /// Show the status of encryption at rest, and rotate or retire keys.
@@ -27,8 +28,8 @@ const PRICE_OF_DELETED: &str = "All backups of deleted encrypted topics will bec
 /// Keys are changed without downtime. Like an erasure, each change runs as a job that produces a receipt and appears in
 /// `ottla erase --list`.
 ///
-/// Showing the status requires Describe on the cluster. Changing keys requires Alter on the cluster, and Describe on
-/// the topic for the receipt.
+/// Showing the status requires Describe on the cluster. Changing keys requires Alter on the cluster, and reading the
+/// receipt requires Describe on the topic.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes: 0 success, 1 rejected or not confirmed, 2 invalid command line, 3 the job is not complete yet.
@@ -53,27 +54,28 @@ enum EncryptionVerb {
     Status,
     /// Generate and print a random root key. Does not connect to a cluster
     NewRootKey,
-    /// Rotate a topic's key for new data. Existing data and backups stay readable
+    /// Switch a topic to a new encryption key for new data. Existing data and backups stay readable
     Rotate {
         /// The topic whose key to rotate
         #[arg(long)]
         topic: String,
     },
-    /// Re-encrypt a topic with a new key and destroy its old keys, making older backups of it unreadable. Asks for
-    /// confirmation
+    /// Re-encrypt a topic with a new key and destroy its old keys, making the topic's older backups unreadable. Asks
+    /// for confirmation
     #[command(group(ArgGroup::new("whose").args(["topic", "deleted"]).required(true)))]
     Retire {
         /// The topic whose keys to retire
         #[arg(long)]
         topic: Option<String>,
 
-        /// Destroy the keys of all deleted topics instead
+        /// Destroy the keys of all deleted topics, instead of retiring one topic's keys
         #[arg(long)]
         deleted: bool,
     },
     /// Rewrap all keys with a new root key. First list the new key before the old one in every node's root key source
     RotateRoot {
-        /// Accept an unchanged fingerprint, because the nodes were already restarted with the new key
+        /// Proceed even if the root key fingerprint does not change. Use this if the nodes were already restarted with
+        /// the new key
         #[arg(long)]
         restarted: bool,
     },

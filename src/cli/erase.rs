@@ -31,8 +31,8 @@ const KEY_AS_WRITTEN: &str = "which would be treated as part of the key. Nothing
 /// the files that contain them. Offsets, transactions and records produced later are not affected. Only hashes of the
 /// keys are sent to the cluster.
 ///
-/// The erasure runs as a job and produces a receipt that lists where the records were and were not erased. Check it
-/// independently with `ottla verify --receipt`. Existing backups still contain the records, unless the topic is
+/// The erasure runs as a job and produces a receipt that lists where the records were and were not erased. Check the
+/// erasure independently with `ottla verify --receipt`. Existing backups still contain the records, unless the topic is
 /// encrypted and you use --retire-keys.
 ///
 /// Requires Delete on the topic. --retire-keys also requires Alter on the cluster.
@@ -69,8 +69,8 @@ pub(super) struct EraseArgs {
     #[arg(long, requires = "topic")]
     hex: bool,
 
-    /// Also destroy the topic's encryption keys, making older backups of it unreadable. Only for encrypted topics; asks
-    /// for confirmation
+    /// Also destroy the topic's encryption keys, making the topic's older backups unreadable. Only for encrypted
+    /// topics; asks for confirmation
     #[arg(long, requires = "topic")]
     retire_keys: bool,
 
@@ -78,7 +78,7 @@ pub(super) struct EraseArgs {
     #[arg(long, value_name = "NUMBER")]
     order: Option<u32>,
 
-    /// List all jobs, including those of `ottla encryption`
+    /// List all jobs, including jobs started by `ottla encryption`
     #[arg(long)]
     list: bool,
 

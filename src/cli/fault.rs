@@ -91,7 +91,7 @@ enum FaultVerb {
     FreeDisk { node: Option<i32> },
     /// List the nodes and faults, and how many requests each fault has affected.
     List,
-    /// Remove all faults, free all disks and start all nodes.
+    /// Remove all faults, undo fill-disk, and start all stopped nodes.
     Clear,
 }
 

@@ -67,8 +67,8 @@ enum MigrateAction {
     /// Report what can and cannot be migrated, how to fix each problem, and the estimated copy time.
     ///
     /// Checks topic and broker settings, users, tokens, plugins, old message formats, hanging transactions, share
-    /// groups, and the principal's permissions, so use the same credentials as the mirror. Reads the first batch of
-    /// every partition, and up to 256 MiB for 3 seconds to measure throughput.
+    /// groups, and the principal's permissions. Use the same credentials as the mirror. The check reads the first batch
+    /// of every partition, and measures throughput by reading up to 256 MiB for 3 seconds.
     ///
     /// Exit codes: 0 nothing blocks the migration, 1 something blocks it, 2 a cluster could not be queried.
     Check {
@@ -111,7 +111,7 @@ struct CompareArgs {
     #[arg(long, value_name = "REGEX,...", value_delimiter = ',')]
     groups: Vec<WholeNamePattern>,
 
-    /// Compare only records
+    /// Do not compare consumer group offsets
     #[arg(long, conflicts_with = "groups")]
     no_groups: bool,
 

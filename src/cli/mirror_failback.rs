@@ -16,7 +16,7 @@ use ottla_base::phrases::{counted, time_span};
 use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged, words};
 
 const GOES_ON: &str =
-    "The topics stay closed until you rerun --failback. To reopen them as they are, use --stop --force";
+    "The topics stay read-only until you rerun --failback. To make them writable as they are, use --stop --force";
 
 impl MirrorCommand<'_> {
     pub(super) async fn fail_back(&self, file: Option<&Path>, timeout: Duration) -> Result<(), String> {

@@ -25,7 +25,7 @@ const GOES_ON: &str =
     "The cutover continues. Rerun this command to keep waiting, or replace --stop with --resume to cancel it.";
 const NO_TOPICS: &str = "The mirror has no topics, so nothing was copied. Run --start or --failback first";
 const IS_FINAL: &str =
-    "The topics are STOPPED, which cannot be undone. To mirror one again, first delete it from this cluster";
+    "The topics are STOPPED, which cannot be undone. To mirror a topic again, first delete it from this cluster";
 
 /// One order to one mirror.
 pub(super) struct MirrorCommand<'a> {
@@ -61,9 +61,9 @@ impl MirrorCommand<'_> {
         }
         self.choice.check(topics.iter().map(String::as_str), "the source").map_err(|why| {
             format!(
-                "{why}. A topic must also pass topics.include and topics.exclude, and the mirror's principal must be \
-                 authorized to describe it.\nThe patterns stay active and also apply to topics created on the source \
-                 later. Current state: {}.",
+                "{why}. A topic must also be allowed by topics.include and topics.exclude, and the mirror's principal \
+                 must be authorized to describe it.\nThe patterns stay active and also apply to topics created on the \
+                 source later. Current state: {}.",
                 words::states(&mirror)
             )
         })?;
@@ -90,7 +90,7 @@ impl MirrorCommand<'_> {
             topics => {
                 let count = counted(topics.len(), "topic");
                 self.done(
-                    format!("Accepted the loss for {count}. Use --describe to check that mirroring resumes"),
+                    format!("Accepted the data loss for {count}. Use --describe to check that mirroring resumes"),
                     topics,
                 )
             }

@@ -99,7 +99,7 @@ const MACHINE: Machine =
 ///
 /// Settings are read in this order, and later sources override earlier ones: defaults, --config, KAFKA_* environment
 /// variables (as in Kafka's Docker image), --override. KAFKA_CFG_* variables are also accepted, but KAFKA_* takes
-/// precedence. CLUSTER_ID, or else KAFKA_KRAFT_CLUSTER_ID, sets the ID of a new cluster.
+/// precedence. The ID of a new cluster is read from CLUSTER_ID or, if that is not set, from KAFKA_KRAFT_CLUSTER_ID.
 #[derive(Parser)]
 #[command(name = "ottla", version = VERSION, max_term_width = 100)]
 struct Cli {
@@ -127,8 +127,8 @@ enum Command {
     /// Validate the configuration, and print each setting with its value and source.
     ///
     /// Runs the same checks as broker startup, without opening listeners or touching the data: it opens key stores,
-    /// trust stores and credential files, and contacts identity providers. Exits with code 2 if the configuration would
-    /// fail startup.
+    /// trust stores and credential files, and contacts identity providers. Exits with code 2 if the broker would fail
+    /// to start with this configuration.
     Config,
     /// Print reference documentation: apis, configuration or metrics.
     Docs {

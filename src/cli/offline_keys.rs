@@ -12,8 +12,8 @@ pub(super) type LoadConfig<'a> = &'a dyn Fn() -> Result<Config, String>;
 
 #[derive(Args)]
 pub(super) struct KeyRingArgs {
-    /// A node's key ring, for encrypted data that does not include it, such as a backup; can be repeated for each node.
-    /// Set the root key with --config or --override ottla.encryption.root.key=file:PATH.
+    /// A node's key ring file, needed for encrypted data that has no key ring, such as a backup; can be repeated for
+    /// each node. Set the root key with --config or --override ottla.encryption.root.key=file:PATH.
     #[arg(long = "key-ring", value_name = "FILE")]
     rings: Vec<PathBuf>,
 }

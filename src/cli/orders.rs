@@ -35,8 +35,8 @@ const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 // A doc comment would become the help of the command.
 #[derive(Args)]
 pub(super) struct OrderArgs {
-    /// The maximum time to wait, including for unavailable brokers [default: until the live brokers and tiered storage
-    /// finish]
+    /// The maximum time to wait for the job. If set, the command also waits for unavailable brokers [default: until the
+    /// live brokers and tiered storage finish]
     #[arg(long, value_name = "SECONDS", global = true)]
     timeout: Option<u32>,
 

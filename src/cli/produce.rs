@@ -57,7 +57,8 @@ pub(super) struct ProduceArgs {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
 
-    /// Produce a tombstone for the key on each line. With --key-separator, only for lines with an empty value.
+    /// Produce a tombstone for the key on each line. With --key-separator, only lines with an empty value become
+    /// tombstones.
     #[arg(long, conflicts_with = "json")]
     tombstones: bool,
 

@@ -21,7 +21,7 @@ use ottla_tools::receipt::{Receipt, order_text};
 const NOTHING_FOUND: &str = "no batch of the topic was found, so nothing was checked. Specify the data directories or \
     backup of a broker that hosts the topic";
 const OLD_VERSIONS: &str = "the bucket keeps old versions of objects, which were not checked and can contain erased \
-    records and destroyed keys. Delete them, then add --ignore-object-versions";
+    records and destroyed keys. Delete the old versions, then add --ignore-object-versions";
 
 /// What `verify` was asked to prove.
 pub(super) struct ProofRequest<'a> {

@@ -15,13 +15,14 @@ use ottla_offline::{RecoverRequest, Rescue, RescueKind};
 
 /// Recover from a lost controller quorum by making this stopped node the only voter.
 ///
-/// Use this after a majority of the controllers is permanently lost, or all of them have new addresses. Stop every
-/// other controller first, and specify the configuration that this node will start with (--config). If several
-/// controllers still have their disks, choose the one with the highest metadata end offset, which --dry-run shows.
+/// Use this after a majority of the controllers is permanently lost, or after all controllers have changed their
+/// addresses. Stop every other controller first, and specify the configuration that this node will start with
+/// (--config). If several controllers still have their disks, choose the one with the highest metadata end offset,
+/// which --dry-run shows.
 ///
 /// The command shows what will be kept and what may be lost, and asks for confirmation. Epochs and producer IDs resume
-/// far above their previous values. The other voters are rejected until they run `ottla recover --rejoin` or start with
-/// a new disk.
+/// far above their previous values. The other voters are rejected until you run `ottla recover --rejoin` on them or
+/// start them with a new disk.
 ///
 /// Exit codes: 0 success, 1 failed or not confirmed, 2 invalid command line or configuration.
 #[derive(Args)]
@@ -31,7 +32,8 @@ pub(super) struct Recover {
     #[arg(long)]
     alone: bool,
 
-    /// Prepare another node to join the recovered one: set its metadata aside and keep its partitions.
+    /// Prepare this node to join a node that was already recovered: set this node's metadata aside and keep its
+    /// partitions.
     #[arg(long, conflicts_with = "alone")]
     rejoin: bool,
 

@@ -16,8 +16,8 @@ use ottla_tools::redrive::{self, Filter, RedrivePlan};
 /// and Spring. Each record is sent to its original partition with its original headers, plus ottla.redrive.attempts,
 /// which counts its redrives.
 ///
-/// Records stay in the dead-letter topic. A consumer group tracks which ones were sent, so the next run continues after
-/// them and an interrupted run can be restarted.
+/// Records stay in the dead-letter topic. A consumer group tracks which records were sent, so the next run skips those
+/// records and an interrupted run can be restarted.
 ///
 /// Exit codes: 0 all selected records were sent, 1 some records were rejected or the run ended early, 2 invalid command
 /// line or configuration.
@@ -42,8 +42,8 @@ pub(super) struct Redrive {
     #[arg(long, value_name = "N")]
     max_records: Option<u64>,
 
-    /// Send only records that came from this topic; can be repeated. This also allows a topic that would be rejected
-    /// because a producer to the dead-letter topic has no access to it.
+    /// Send only records that came from this topic; can be repeated. Naming a topic also marks it as trusted. By
+    /// default, a topic is rejected if any producer to the dead-letter topic has no access to it.
     #[arg(long, value_name = "TOPIC")]
     from: Vec<String>,
 

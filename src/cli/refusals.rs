@@ -56,7 +56,9 @@ impl RefusalsArgs {
             found.refusals.retain(|row| self.is_wanted(row));
             warn_of_silent(&found.silent);
             if !found.is_everybodys {
-                print_error("ottla: showing only your own requests; listing all requires Describe on the cluster");
+                print_error(
+                    "ottla: showing only your own requests; listing all requests requires Describe on the cluster",
+                );
             }
             if self.json {
                 print_json(&found);
@@ -75,7 +77,7 @@ impl RefusalsArgs {
             }
             if found.left_out > 0 {
                 print_error(&format!(
-                    "ottla: {} not shown: a broker's list is full",
+                    "ottla: {} not shown: a broker reached its tracking limit",
                     counted(found.left_out, "more rejection")
                 ));
             }

@@ -40,7 +40,8 @@ pub(super) struct RegistryAccessArgs {
     #[arg(long, global = true, value_name = "NAME", conflicts_with_all = ["token", "token_file"])]
     user: Option<String>,
 
-    /// The password. It is visible to other users of this machine, so prefer the file or environment variable.
+    /// The password. It is visible to other users of this machine, so prefer --password-file or
+    /// OTTLA_REGISTRY_PASSWORD.
     #[arg(long, global = true, conflicts_with = "password_file")]
     password: Option<String>,
 

@@ -46,7 +46,8 @@ pub(super) struct RestoreClusterArgs {
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<String>,
 
-    /// The restore generation to join or start. If this flag is required, the error message lists the choices.
+    /// The generation number of the restore to join or start. Each restore has its own number. If this flag is
+    /// required, the error message lists the choices.
     #[arg(long, value_name = "NUMBER")]
     generation: Option<i64>,
 
@@ -59,7 +60,8 @@ pub(super) struct RestoreClusterArgs {
     #[arg(long, conflicts_with_all = ["yes", "dry_run", "restore_point"])]
     list: bool,
 
-    /// The restore point to use, from --list, such as one from before a topic was deleted [default: the newest]
+    /// The restore point to use, as shown by --list. For example, choose a point before a topic was deleted [default:
+    /// the newest]
     #[arg(long, value_name = "NAME")]
     restore_point: Option<String>,
 

@@ -49,7 +49,7 @@ enum RolesAction {
     Describe { role: String },
     /// Create a role with the permissions of a preset.
     Create(NewRoleArgs),
-    /// Assign a role to users or groups. It takes effect with their next request.
+    /// Assign a role to users or groups. The role takes effect with their next request.
     Assign(RoleMembersArgs),
     /// Remove a role from users or groups.
     Unassign(RoleMembersArgs),

@@ -64,7 +64,7 @@ enum SchemasAction {
     /// The schema's ID, version, type and references are written to standard error, so you can redirect the schema to a
     /// file.
     Show {
-        /// The subject, such as orders-value. With --id, it only selects the context.
+        /// The subject, such as orders-value. With --id, the subject only selects the schema context.
         #[arg(required_unless_present = "id")]
         subject: Option<String>,
 

@@ -34,7 +34,7 @@ pub(super) struct SkipDamagedArgs {
     #[arg(long, value_parser = clap::value_parser!(PartitionIndex).range(0..))]
     partition: PartitionIndex,
 
-    /// Skip the records even if an unavailable replica may still have them
+    /// Skip the records even if an unavailable replica may still have an intact copy
     #[arg(long)]
     force: bool,
 

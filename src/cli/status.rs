@@ -18,8 +18,8 @@ use ottla_tools::upgrade;
 
 /// Show the cluster's health, nodes, disks and controller quorum.
 ///
-/// With tiered storage or encryption, it also shows local and tiered data sizes, upload lag, and which topics are
-/// encrypted.
+/// With tiered storage or encryption, the command also shows local and tiered data sizes, upload lag, and which topics
+/// are encrypted.
 ///
 /// The full status requires Describe on the cluster; without it, only basic cluster metadata is shown. On Apache Kafka,
 /// the status is limited to what the Admin API provides.

@@ -49,7 +49,7 @@ impl TierArgs {
         let TierVerb::Rebuild { yes, client: connection } = self.verb;
         run_command(async |env| {
             let (client, cluster) = (connection.connect(&env).await?, connection.cluster_name());
-            confirm(&format!("Rebuild the manifest of {cluster}? Tiered topics reject writes meanwhile."), yes)?;
+            confirm(&format!("Rebuild the manifest of {cluster}? Tiered topics reject writes until it is done."), yes)?;
             // One broker answers throughout, because another may not have heard of the start yet.
             let brokers = client.metadata(Some(&[])).await?.brokers;
             let node =

@@ -15,7 +15,8 @@ use ottla_tools::kafka_tools::{DescribeFilter, Entry, api_versions};
 /// List, create, describe and delete topics.
 ///
 /// Without a subcommand, the topics are listed. The flags of kafka-topics.sh are accepted in place of a subcommand.
-/// With them, the output matches that tool's, and the command waits up to a minute for a broker to respond.
+/// With those flags, the output matches that of kafka-topics.sh, and the command waits up to a minute for a broker to
+/// respond.
 ///
 /// Exit codes: 0 success, 1 failure.
 #[derive(Args)]

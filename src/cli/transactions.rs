@@ -12,7 +12,7 @@ use ottla_base::phrases::{counted, grouped, printable, time_span};
 use ottla_client::facts::{OpenTransactions, UnendedTransaction};
 use ottla_client::{ClientError, KafkaClient};
 
-/// List open transactions and the groups they block, or abort a hanging one.
+/// List open transactions and the groups they block, or abort a hanging transaction.
 ///
 /// Consumers with isolation.level=read_committed cannot read past the first offset of an open transaction. A hanging
 /// transaction is one that no coordinator knows about, so it never completes or times out.
@@ -40,7 +40,8 @@ pub(super) struct TransactionsArgs {
 
 #[derive(Subcommand)]
 enum TransactionsAction {
-    /// List open transactions, hanging and oldest first (the default). Requires Read on their topics.
+    /// List open transactions (the default). Hanging transactions come first, then the oldest. Requires Read on their
+    /// topics.
     List,
     /// Abort a hanging transaction in all its partitions. Requires Alter on the cluster.
     Abort {

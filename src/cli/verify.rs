@@ -15,9 +15,9 @@ use ottla_offline::Report;
 
 /// Check a stopped node's data directories, or a backup, for corruption.
 ///
-/// Checks every byte: the value log, RocksDB's tables, logs and manifests, every row, batch and record, the order of
-/// offsets and leader epochs, the metadata log, and the identity file. Nothing is modified. Findings marked as notes
-/// are normal after a crash, and are cleaned up at the next startup.
+/// Checks every byte: the value log (which stores the records), the RocksDB index files, every index entry, batch and
+/// record, the order of offsets and leader epochs, the metadata log, and meta.properties. Nothing is modified. Findings
+/// marked as notes are normal after a crash, and are cleaned up at the next startup.
 ///
 /// Exit codes: 0 no damage was found, 1 damage was found, 2 the check could not run, for example because a broker is
 /// running.
@@ -27,10 +27,10 @@ pub(super) struct Verify {
     #[arg(required_unless_present = "receipt", value_name = "DATA_DIR")]
     directories: Vec<PathBuf>,
 
-    /// Verify an erasure instead, using this receipt from `ottla erase`. Searches for the erased records in the
-    /// directories, including deleted data that is still on disk, and in every object in the tiered storage that
-    /// --config specifies. Other topics that had the same name are also searched. Exits with code 1 if an erased record
-    /// is readable, or 2 if no data of the topic was found.
+    /// Verify an erasure instead of checking for corruption, using this receipt from `ottla erase`. Searches for the
+    /// erased records in the directories, including deleted data that is still on disk, and in every object in the
+    /// tiered storage that --config specifies. Other topics that had the same name are also searched. Exits with code 1
+    /// if an erased record is readable, or 2 if no data of the topic was found.
     #[arg(long, value_name = "FILE", conflicts_with = "without_keys")]
     receipt: Option<PathBuf>,
 
@@ -38,7 +38,7 @@ pub(super) struct Verify {
     #[arg(long, requires = "receipt")]
     ignore_object_versions: bool,
 
-    /// Print one JSON object per finding, followed by one with the totals.
+    /// Print one JSON object per finding, followed by an object with the totals.
     #[arg(long)]
     json: bool,
 

@@ -100,13 +100,13 @@ impl KeySettings {
                 Some(held) if held.serial >= *serial || self.accepts_older_ring => continue,
                 Some(held) => format!(
                     "is an older copy (serial {}) and may be missing keys. If no newer copy exists, set \
-                     ottla.unclean.start.enable=true to start with this one",
+                     ottla.unclean.start.enable=true to start with this copy",
                     held.serial
                 ),
             };
             return Err(KeyError::Unusable(format!(
                 "{} is encrypted and requires key ring {id} with serial {serial} or higher, but {} {found}. Set \
-                 ottla.encryption.key.ring to that node's key ring",
+                 ottla.encryption.key.ring to the key ring of the node that wrote the directory",
                 directory.display(),
                 path.display()
             )));

@@ -111,7 +111,7 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
     };
     if let Some(TakenTopic { name, .. }) = deleted.iter().find(|it| is_chosen(it)) {
         return Err(invalid(format!(
-            "the source deleted {name} after it took over. Delete it here too, or skip it with --exclude"
+            "the source deleted {name} after it took over. Delete the topic here too, or skip it with --exclude"
         )));
     }
     topics.retain(is_chosen);
@@ -127,7 +127,7 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
     let silent = local.ask_all(&asked).await.map_err(|why| invalid(why.into()))?.silent;
     if let Some((node, why)) = silent.first().map(|it| (it.node, &it.why)) {
         return Err(invalid(format!(
-            "failback requires this version on every broker, but querying broker {node} failed: {why}"
+            "failback requires this version of Ottla on every broker, but querying broker {node} failed: {why}"
         )));
     }
     edit_mirror(&parts.metadata, mirror, MirrorEdit::FailBack(topics)).await

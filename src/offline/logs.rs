@@ -329,7 +329,7 @@ impl BatchOpener<'_> {
     /// Reads a batch and checks that it is one, and the one its row names. Returns its header as it is stored.
     fn sound(&mut self, frozen: &Frozen, batch: Batch<'_>, base: Offset) -> Result<BatchHeader, String> {
         if !frozen.is_within_a_group(batch) {
-            return Err("the batch row points outside any complete write group".into());
+            return Err("the batch's index entry points outside any complete write group".into());
         }
         let stored = frozen.read(batch)?;
         if !envelope::is_envelope(&stored) {
@@ -430,8 +430,8 @@ fn missing_row(log: &DescribedLog, aborted: &AbortedTransaction) -> Option<Strin
     let missing = !log.aborted.get(&aborted.last_offset).is_some_and(is_known);
     missing.then(|| {
         format!(
-            "the marker aborts a transaction that started at offset {first}, but it is not recorded as aborted for \
-             consumers"
+            "the marker aborts a transaction that started at offset {first}, but the transaction is missing from the \
+             aborted transaction index"
         )
     })
 }

@@ -119,7 +119,9 @@ impl Rescue {
             .map(|copy| self.recovery.partitions(image, copy));
         let is_alone = self.recovery.is_alone;
         lines.push(match is_alone {
-            true => format!("Node {node} will become a single-node cluster and the only replica of its partitions."),
+            true => format!(
+                "Node {node} will become a single-node cluster and host the only replica of each of its partitions."
+            ),
             false => format!("Node {node} will become the only voter."),
         });
         lines.push("Kept:".into());
@@ -127,13 +129,11 @@ impl Rescue {
         lines.push(format!("  {} topics, their settings, {acls} ACLs, {users} SCRAM credentials", image.topics.len()));
         lines.push(format!("  {} partitions that are in sync on this node, with all their records", in_sync.len()));
         lines.push("May be lost:".into());
-        lines.push(
-            "  all changes and records after the end of this node's metadata, even if other brokers have them".into(),
-        );
+        lines.push("  all changes and records newer than this node's metadata, even if other brokers have them".into());
         if !behind.is_empty() {
             let fate = match is_alone {
-                true => "they will be served as they are",
-                false => "they will wait for an in-sync broker or an unclean leader election",
+                true => "these partitions will be served as they are",
+                false => "these partitions will wait for an in-sync broker or an unclean leader election",
             };
             lines.push(format!(
                 "  the newest records of {} partitions that are out of sync on this node; {fate}:",

@@ -165,8 +165,12 @@ pub fn leave_out_order(backup: &mut TopicBackup, cluster_id: &str, order: &Order
         let unbounded = |partition| OrderedEnd { partition, end: Offset::MAX, epoch: LeaderEpoch::MAX };
         (order.topic_id, order.ends) = (backup.id.to_string(), (0..backup.logs.len() as i32).map(unbounded).collect());
     }
-    let hidden =
-        |_| format!("job {id} erased records from {topic}; excluding them from the restore requires Delete on {topic}");
+    let hidden = |_| {
+        format!(
+            "job {id} erased records from {topic}; excluding them from the restore requires Delete permission \
+            on {topic}"
+        )
+    };
     backup.erase(&ErasureClaim::new(cluster_id, &order).map_err(hidden)?);
     backup.notes.push(format!("skipped the records erased by job {id}"));
     Ok(())
@@ -199,7 +203,8 @@ fn newest_with<'a>(directories: &'a [Arc<CopiedDir>], name: &str) -> Result<(&'a
     let found = || images().filter_map(|image| Some((image, &**image.topics.by_name(name)?)));
     match found().max_by_key(|(image, _)| image.index.next_offset) {
         Some((_, topic)) if found().any(|(_, other)| other.id != topic.id) => Err(format!(
-            "the backups contain different topics named {name}: specify only backups taken before it was deleted"
+            "the backups contain different topics named {name}: specify only backups taken before the original topic \
+             was deleted"
         )),
         Some(newest) => Ok(newest),
         None if images().next().is_none() => {

@@ -27,7 +27,9 @@ impl Packs {
         };
         let text = self.bucket().get(&name).await.map_err(|error| TierError::of(&name, error))?;
         let packs = String::from_utf8_lossy(&text).lines().map(id_of).collect::<Option<_>>();
-        packs.ok_or_else(|| TierError::Unreadable(format!("{name} is damaged: each line must be the name of a pack")))
+        packs.ok_or_else(|| {
+            TierError::Unreadable(format!("{name} is damaged: each line must be the name of an object under packs/"))
+        })
     }
 }
 

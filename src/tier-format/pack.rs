@@ -98,7 +98,7 @@ pub(crate) fn table_length(start: &[u8]) -> Result<u64, TierError> {
 /// The length and the checksum of the table before a trailer.
 pub(crate) fn read_trailer(mut trailer: &[u8]) -> Result<(u64, u32), TierError> {
     if trailer.len() != TRAILER_BYTES || !trailer.ends_with(&MAGIC) {
-        return Err(TierError::Unreadable("invalid pack trailer".to_owned()));
+        return Err(TierError::Unreadable("invalid object trailer".to_owned()));
     }
     Ok((u64::from(trailer.get_u32()), trailer.get_u32()))
 }
@@ -110,7 +110,7 @@ pub(crate) fn read_table(
     position: u64,
 ) -> Result<Vec<(TopicIdPartition, Run)>, TierError> {
     if crc32c::crc32c(table) != checksum {
-        return Err(TierError::Unreadable("pack table checksum mismatch".to_owned()));
+        return Err(TierError::Unreadable("checksum mismatch in an object's table of contents".to_owned()));
     }
     let runs = FieldReader::new(table).list(20 + RUN_BYTES, |fields| {
         Ok((TopicIdPartition { topic: fields.uuid()?, partition: fields.i32()? }, Run::decode(fields)?))
@@ -118,6 +118,6 @@ pub(crate) fn read_table(
     let next = |at: u64, (_, run): &(_, Run)| (u64::from(run.position) == at).then_some(at + u64::from(run.length));
     match runs.iter().try_fold(HEADER_BYTES as u64, next) == Some(position) {
         true => Ok(runs),
-        false => Err(TierError::Unreadable("a pack's contents do not match its table".to_owned())),
+        false => Err(TierError::Unreadable("an object's data does not match its table of contents".to_owned())),
     }
 }

@@ -63,7 +63,7 @@ impl Packs {
             tracing::warn!(
                 objects,
                 example,
-                "the bucket contains objects under packs/ that are not packs, ignoring them"
+                "the bucket contains objects under packs/ that are not Ottla data objects, ignoring them"
             );
         }
         Ok(())
@@ -132,7 +132,7 @@ impl Packs {
         stored: Bytes,
     ) -> Result<(RunHead, Vec<Vec<Bytes>>), TierError> {
         if stored.len() != run.length as usize || run.head_length > run.length {
-            return Err(TierError::Unreadable(format!("a run in {} has an invalid length", name_of(run.pack))));
+            return Err(TierError::Unreadable(format!("a section of {} has an invalid length", name_of(run.pack))));
         }
         let opener = self.opener(id, run).await?;
         let open = move || {

@@ -309,6 +309,6 @@ impl RunOpener {
 
     fn unreadable(&self, why: &str) -> TierError {
         let Run { pack, from, to, .. } = self.run;
-        TierError::Unreadable(format!("cannot read run {from}..{to} in packs/{:032x}: {why}", { pack.0 }))
+        TierError::Unreadable(format!("cannot read offsets {from}..{to} in packs/{:032x}: {why}", { pack.0 }))
     }
 }

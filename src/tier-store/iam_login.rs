@@ -59,7 +59,7 @@ pub fn with_iam_login(
         [text("region").map(str::to_owned), variable("AWS_REGION").or_else(|| variable("AWS_DEFAULT_REGION"))];
     // It becomes part of the address of AWS's token service.
     if regions.iter().flatten().any(|it| !it.bytes().all(|byte| byte.is_ascii_alphanumeric() || byte == b'-')) {
-        return Err(format!("{PREFIX}.region and AWS_REGION must be a region name, such as us-east-1"));
+        return Err(format!("{PREFIX}.region and AWS_REGION must each be a region name, such as us-east-1"));
     }
     let (env, is_only_for_msk) =
         (connector.env().clone(), are_foreign && name != "keys" && mechanism == IamMechanism::Bearer);

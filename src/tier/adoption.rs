@@ -163,7 +163,8 @@ async fn newer_image(
     match parts.packs().read_restore_point(name).await {
         // The packs alone will do, unless there are indexes.
         Err(TierError::Unreadable(why)) if indexes_of(&own.tier).summaries().next().is_none() => {
-            tracing::warn!(%name, why, "cannot read the latest restore point, using the packs instead");
+            tracing::warn!(%name, why, "cannot read the latest restore point, reading the bucket's data objects \
+                instead");
             Ok(None)
         }
         point => Ok(Some(point?.image)),
@@ -202,7 +203,7 @@ async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<Fou
             table => found.add(table.unwrap_or_default()),
         }
         if done % 10_000 == 9999 {
-            tracing::info!(done = done + 1, count, "reading pack tables");
+            tracing::info!(done = done + 1, count, "reading the tables of contents of the bucket's objects");
         }
     }
     Ok(found)

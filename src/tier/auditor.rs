@@ -24,7 +24,7 @@ const QUICK_LISTING: Duration = Duration::from_secs(5);
 const UNKNOWN_MAX: usize = 1_000_000;
 const NAMES_MAX: usize = 20;
 const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket; the last recovery or rebuild \
-     logged which. Restore the objects and run `ottla tier rebuild`, or delete those records";
+     logged the affected offsets. Restore the objects and run `ottla tier rebuild`, or delete those records";
 
 /// What the last listing found.
 struct BucketListing {
@@ -107,7 +107,7 @@ impl BucketListing {
             live.into_iter().zip(is_seen).filter(|(_, is_seen)| !is_seen).map(|it| it.0).collect();
         if unknown.len() == UNKNOWN_MAX {
             return Err(TierError::Unreadable(format!(
-                "the bucket contains {UNKNOWN_MAX} or more packs from another cluster"
+                "the bucket contains {UNKNOWN_MAX} or more data objects from another cluster"
             )));
         }
         if !missing.is_empty() || !unknown.is_empty() {
@@ -124,10 +124,10 @@ impl BucketListing {
         }
         if let Some((id, ..)) = unknown.first() {
             let (objects, example) = (unknown.len(), format!("{:032x}", { id.0 }));
-            tracing::warn!(objects, example, "the bucket contains packs unknown to this cluster, ignoring them");
+            tracing::warn!(objects, example, "the bucket contains data objects unknown to this cluster, ignoring them");
         }
         let missing = missing.first().map(|example| {
-            tracing::error!(objects = missing.len(), "packs with live records are missing from the bucket");
+            tracing::error!(objects = missing.len(), "objects with live records are missing from the bucket");
             if *example == short(MISSING_PACK) {
                 return TierError::Unreadable(MISSING_OFFSETS.into());
             }
@@ -164,8 +164,8 @@ impl BucketListing {
             return Ok(());
         }
         Err(TierError::Unavailable(format!(
-            "job {order} is blocked by packs of its topic that are unknown to this cluster, which can happen after a \
-             restore. Delete them: {}",
+            "job {order} is blocked by objects that may contain its topic's records but are unknown to this cluster. \
+             This can happen after a restore. Delete these objects: {}",
             holding.join(", ")
         )))
     }

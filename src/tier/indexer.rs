@@ -64,8 +64,8 @@ impl Indexer {
         let (kept, indexes) = (setting.max(2 * logs), indexes_of(&image.tier));
         if runs > UNINDEXED_RUNS_MAX && !has_indexes(&image) {
             return Err(TierError::Unavailable(format!(
-                "the cluster metadata lists {runs} tiered runs. Run `ottla upgrade finalize` so that they can be \
-                 indexed in the bucket instead"
+                "the cluster metadata lists {runs} offset ranges in tiered storage. Run `ottla upgrade finalize` so \
+                 that they can be indexed in the bucket instead"
             )));
         }
         if runs <= kept + kept / EXCESS_SHARE

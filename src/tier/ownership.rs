@@ -197,7 +197,7 @@ impl PlaceCheck {
         let claim = parts.metadata.image().tier.owner;
         if let Some(other) = claim.other {
             return Err(TierError::Unavailable(format!(
-                "the tier is read-only: generation {other} does not belong to this cluster"
+                "the tier is read-only: another cluster owns it (generation {other})"
             )));
         }
         if self.checked != Some(claim.token) && has_claim(parts, &claim).await? && !is_past_state(parts, false).await? {
@@ -260,8 +260,8 @@ async fn has_claim(parts: &TierParts, claim: &TierOwner) -> Result<bool, TierErr
         return Ok(false);
     }
     Err(TierError::Unavailable(format!(
-        "{} does not contain this cluster's owner/{:010} object: ottla.tier.url must point to the same location on \
-         every node",
+        "{} does not contain this cluster's ownership marker (owner/{:010}): ottla.tier.url must point to the same \
+         location on every node",
         parts.tier.bucket(),
         claim.generation
     )))
@@ -288,14 +288,15 @@ fn lost(parts: &TierParts, claimed: i64, found: i64) -> String {
     let place = parts.tier.bucket();
     let cause = match (found < claimed, claimed) {
         (true, _) => format!(
-            "{place} does not contain owner/{claimed:010}: check ottla.tier.url. To use this location from now on"
+            "{place} does not contain this cluster's ownership marker (owner/{claimed:010}); check ottla.tier.url. To \
+             use this location from now on"
         ),
         (false, 0) => format!(
             "{place} contains data from an earlier cluster with the same ID. To recover that data, stop this cluster \
-             and run `ottla restore-cluster` on empty directories. To start without it instead"
+             and run `ottla restore-cluster` on empty directories. To start without that data instead"
         ),
         (false, _) => format!(
-            "{place} is owned by another cluster or by a later state of this one. If that owner is permanently lost"
+            "{place} is owned by another cluster or by a newer copy of this cluster. If that owner is permanently lost"
         ),
     };
     format!("uploads and deletions are paused because {cause}, set ottla.tier.take.over={found}")

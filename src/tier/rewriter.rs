@@ -172,6 +172,6 @@ async fn copy(
     }
     match <[WrittenRun; 1]>::try_from(parts.env.blocking(move || writer.finish()).await) {
         Ok([written]) => Ok((written, removed)),
-        Err(_) => Err(TierError::Unreadable("cannot merge runs from different leader epochs".to_owned())),
+        Err(_) => Err(TierError::Unreadable("cannot merge tiered data from different leader epochs".to_owned())),
     }
 }

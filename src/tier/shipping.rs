@@ -64,6 +64,6 @@ impl Shipment {
             parts.packs().delete(pack).await?;
         }
         let _ = parts.change(TierChange::Abandon(vec![pack])).await;
-        Err(TierError::Unavailable(format!("the controller did not commit a pack: {why}")))
+        Err(TierError::Unavailable(format!("the controller did not register an uploaded object: {why}")))
     }
 }

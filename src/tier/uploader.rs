@@ -270,7 +270,7 @@ fn missing_range(partition: &Partition) -> Option<TierError> {
     let missing = ottla_partitions::missing_offsets(partition)?;
     Some(TierError::Unreadable(format!(
         "offsets {} to {} of {partition:?} are in neither the tier nor the local log, so later records cannot be \
-         uploaded. Run `ottla tier rebuild` to search the bucket for them, or discard them with \
+         uploaded. Run `ottla tier rebuild` to search the bucket for them, or discard the missing offsets with \
          kafka-delete-records.sh",
         missing.start,
         missing.end - 1

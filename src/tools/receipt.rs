@@ -20,13 +20,13 @@ const READABLE_BACKUPS: &str =
 const OLD_RINGS: &str = "older copies of a key ring or of the tiered storage keys: they can decrypt older backups \
                          until you rotate the root key and destroy the old one";
 const PLAIN_BACKUPS: &str = "backups, snapshots and freed disk blocks from before the topic was encrypted";
-const OLD_ROOT: &str = "the old root key in its key source: remove it only when this receipt also lists every \
-                        controller-only node, and no backup that you need depends on it";
-const OTHER_ROOTS: &str = "the root keys listed above differ, so keep the old one: put the new key first in every \
+const OLD_ROOT: &str = "the old root key in its key source: remove it only if this receipt also lists every \
+                        controller-only node, and you no longer need any backup that depends on that key";
+const OTHER_ROOTS: &str = "the root keys listed above differ, so keep the old key: put the new key first in every \
                            node's key source, restart the nodes that read it from an environment variable, and rotate \
-                           again";
-const OLD_TIER: &str = "the bucket that this cluster previously used, because ottla.tier.url is not set: delete the \
-                        cluster's prefix in it";
+                           the root key again";
+const OLD_TIER: &str = "the bucket that this cluster previously used: ottla.tier.url is not set, so delete the \
+                        cluster's prefix in that bucket yourself";
 const CHECK_KEYS: &str =
     "Keys must match byte for byte: check the topic name and the spelling and encoding of the keys";
 

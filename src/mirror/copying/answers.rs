@@ -282,7 +282,7 @@ impl<'a> AnswerRound<'a> {
         };
         let why = format!(
             "The source lost offsets {first} to {} after they were copied, possibly in an unclean leader election. Use \
-             --stop --force to keep them, or --recover to {effect}.",
+             --stop --force to keep the records, or --recover to {effect}.",
             at.from - 1
         );
         self.fail(asked, cure, why);
@@ -315,8 +315,8 @@ impl<'a> AnswerRound<'a> {
 
 fn another_log(offset: Offset) -> String {
     format!(
-        "The source's records at offset {offset} differ from those copied: the topic was recreated or the source was \
-         restored. Use --recover to delete the copy and copy the topic again, or --stop --force to keep the copy."
+        "The source's records at offset {offset} differ from the copied records: the topic was recreated or the source \
+         was restored. Use --recover to delete the copy and copy the topic again, or --stop --force to keep the copy."
     )
 }
 

@@ -148,7 +148,11 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     wanted.retain(|acl| link.settings.acls.has(acl) && (!was_handed_over(acl) || is_of_a_mirror(acl)));
     wanted.retain(|acl| {
         let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
-        let fate = if is_older { "older than the mirror, so it is copied" } else { "skipped as a cutover fence" };
+        let fate = if is_older {
+            "older than the mirror, so it is copied"
+        } else {
+            "skipped as a write fence for the cutover"
+        };
         if may_be_fence(acl) {
             notices.leave_out(Some(&acl.pattern.name), format!("the ACL that denies Write to User:* is {fate}"));
         }
@@ -176,7 +180,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     for acl in &revoked {
         notices.fail(
             None,
-            format!("this cluster deleted {acl} before the failover. Delete it at the source, or add it here"),
+            format!("this cluster deleted {acl} before the failover. Delete the ACL at the source, or add it here"),
         );
     }
     let gone = has.difference(&wanted).filter(|acl| made.contains(&acl.to_string())).filter(follows);

@@ -40,7 +40,8 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     let sees_all = copies.all(|(topic, _)| view.topics.contains_key(&*topic.name));
     let mut notices = Notices::of(Area::Erasures);
     for note in made(link, UNSHARED) {
-        let why = "the source missed an erasure in this cluster and still serves those records. Repeat it there";
+        let why = "the source missed an erasure that ran in this cluster, and still serves the erased records. Repeat \
+            the erasure at the source";
         notices.leave_out(note.strip_prefix(UNSHARED), why);
     }
     let repeated = repeat(link, local, (last.map_or(0, |(id, _)| id), Vec::new()), sees_all).await;
@@ -170,8 +171,8 @@ fn local_order(
     let hashes: Option<Vec<u128>> = order.hashes.iter().map(|hash| from_hex(hash)).collect();
     let (salt, hashes) = from_hex(&order.salt).zip(hashes.filter(|it| !it.is_empty())).ok_or_else(|| {
         format!(
-            "the source withholds the keys of erasure job {}: grant the mirror's principal ClusterAction there, or set \
-             erasures.exclude with --alter",
+            "the source withholds the keys of erasure job {}: grant the mirror's principal ClusterAction at the \
+             source, or set erasures.exclude with --alter",
             order.id
         )
     })?;

@@ -29,8 +29,8 @@ use ottla_client::{
 use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
 
 const GROUPS_AT_ONCE: usize = 64;
-const RESOLVE: &str = "Stop the group's members here and delete its offsets with `ottla groups delete`, or keep them \
-                       by adding the group to groups.exclude with --alter";
+const RESOLVE: &str = "Stop the group's members here and delete its offsets with `ottla groups delete`, or keep the \
+                       offsets by adding the group to groups.exclude with --alter";
 
 /// Which copy of the offsets this is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -104,8 +104,8 @@ impl GroupCopier {
             let copied = positions.iter().filter(|(name, _)| seen.commits.contains_key(*name));
             if let repeats @ 1.. = copied.map(|(_, position)| position.repeats).sum::<i64>() {
                 let text = format!(
-                    "up to {} already completed at the source will be redelivered here, unless the group finishes all \
-                     its records before cutover",
+                    "up to {} that the group already completed at the source will be redelivered here, unless the \
+                     group finishes all its records before cutover",
                     counted(repeats, "record")
                 );
                 notices.add(MirrorNotice { is_error: false, ..about(&seen.listing.id, text) }, false);
@@ -375,7 +375,7 @@ impl OffsetWriter<'_> {
             Some((ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup, _)) => {
                 let differing =
                     offsets.iter().filter(|(name, offset)| here.get(*name).map(|it| it.offset) != Some(**offset));
-                let why = |name| format!("cannot copy its offset for {name}: it has members in this cluster");
+                let why = |name| format!("cannot copy its offset for {name}: the group has members in this cluster");
                 left.kept.extend(differing.map(|(name, _)| (name.topic.clone(), why(name))));
                 return Ok(left);
             }

@@ -191,7 +191,9 @@ fn new_topics<'a>(
                     continue;
                 }
                 let what = if is_replaced { "it was recreated at" } else { "records reached" };
-                format!("{what} the source after cutover. Delete the topic here and --start it again, or {EXCLUDE}")
+                format!(
+                    "{what} the source after cutover. Delete the topic here and recopy it with --start, or {EXCLUDE}"
+                )
             }
             (topic, Some(here), Some(note)) if here.id.0 == note.id => {
                 let has = here.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0);

@@ -28,7 +28,7 @@ const RETRY_PAUSES_S: [u64; 4] = [1, 2, 5, 15];
 /// Records in one batch of corrections.
 const CORRECTIONS_MAX: usize = 1000;
 
-const IF_REPLACED: &str = "If the restored cluster is already running, it has replaced this copy: empty the data \
+const IF_REPLACED: &str = "If the restored cluster is already running, it has replaced this object: empty the data \
                            directories and run `ottla storage format`, so that this node replicates from the other \
                            brokers. Otherwise, use --skip-topic to restore the topic empty";
 
@@ -131,7 +131,7 @@ impl LogLoad<'_> {
             .and_then(|batches| log.append_follower(batches, (Offset::MAX, self.now_ms, self.segment_ms), |_| {}));
         let end = appended.map_err(|refused| match refused {
             FollowerRefused::Unsound(why) => why,
-            FollowerRefused::Overlap { base, .. } => format!("the copy contains offset {base} twice"),
+            FollowerRefused::Overlap { base, .. } => format!("the copy in the bucket contains offset {base} twice"),
             FollowerRefused::Storage(_) => {
                 let why = self.target.engine().failure().map_or("the disk is full".into(), |it| it.0);
                 format!("{}: {why}", self.target.path.display())

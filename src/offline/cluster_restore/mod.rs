@@ -89,7 +89,8 @@ impl<'a> ClusterRestore<'a> {
             Some(open) if point.is_some() && points::chosen(&packs, point).await.is_ok_and(|it| it != open.point) => {
                 let (begun, new) = (open.plan.owner.generation, format!("--generation {next}"));
                 return Err(format!(
-                    "the restore of generation {begun} uses a different restore point; use {new} to start a new restore"
+                    "the restore in progress (generation {begun}) uses a different restore point; use {new} to start a \
+                     new restore"
                 ));
             }
             Some(open) => (open.point, Some(open.plan)),
@@ -110,7 +111,7 @@ impl<'a> ClusterRestore<'a> {
         let (cluster, at) = (&self.image.cluster_id, timestamp_text(self.written_ms));
         let question = format!(
             "This restores cluster {cluster} as of {at} and takes over its bucket. If that cluster is still running, \
-             it can no longer upload. Is it permanently lost?"
+             it will no longer be able to upload. Is that cluster permanently lost?"
         );
         self.unstored.is_some().then_some(question)
     }
@@ -207,7 +208,9 @@ async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoic
         return Err(format!("{bucket} contains several clusters: {}. Select one with --cluster-id", ids.join(", ")));
     }
     let whose = choices.cluster_id.as_ref().map_or("any cluster".to_owned(), |id| format!("cluster {id}"));
-    let none = || format!("{bucket} has no restore point for {whose}. ottla.tier.url must match the lost cluster's");
+    let none = || {
+        format!("{bucket} has no restore point for {whose}. Set ottla.tier.url to the value that the lost cluster used")
+    };
     found.pop().map(|(_, packs)| packs).ok_or_else(none)
 }
 
@@ -231,7 +234,9 @@ fn joined(
     let has_brokers = choices.brokers.is_empty() || choices.brokers == open.plan.brokers;
     let doubt = match choices.generation {
         Some(asked) if asked != generation => Some(format!("--generation is {asked}")),
-        _ if !choices.skipped.is_subset(&open.plan.skipped) => Some("it does not skip these topics".to_owned()),
+        _ if !choices.skipped.is_subset(&open.plan.skipped) => {
+            Some("it does not skip the topics in --skip-topic".to_owned())
+        }
         Some(_) if has_brokers => None,
         _ => open.doubt(node, &choices.brokers, now_ms),
     };
@@ -262,8 +267,8 @@ fn new_plan(
         true if old.len() <= 1 => BTreeSet::from([node]),
         true => {
             return Err(format!(
-                "the lost cluster had brokers {}, but the configuration lists no other node. Specify the new cluster's \
-                 brokers: --brokers {node} if this is the only one",
+                "the lost cluster had brokers {}, but the configuration lists no other node. List the new cluster's \
+                 brokers with --brokers, or use --brokers {node} if this node is the only broker",
                 id_list(&old)
             ));
         }

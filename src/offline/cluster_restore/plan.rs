@@ -96,7 +96,8 @@ impl RestorePlan {
         if newest == generation && holder != token {
             let next = generation.saturating_add(1);
             return Err(format!(
-                "a running cluster has claimed generation {generation}. Stop that cluster and add --generation {next}"
+                "a running cluster has claimed generation {generation} of the bucket. Stop that cluster and add \
+                 --generation {next}"
             ));
         }
         Ok(())

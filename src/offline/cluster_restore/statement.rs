@@ -21,8 +21,8 @@ Missing:
   changes after the restore point: topics, settings, users, ACLs, offset commits, and erasures (run those again)
   possibly parts of committed transactions, because each partition ends at a different point. No transaction stays
     open, and transactional producers must be restarted
-  group positions beyond an end offset: those groups resume at the end offset; others may receive duplicates
-  without a root key: passwords and private keys in dynamic broker settings and in mirrors";
+  committed offsets past an end offset: those groups resume at the end offset; other groups may get duplicates
+  passwords and private keys in dynamic broker settings and in mirrors, if the cluster had no root key";
 
 /// The outcome of a restore for the whole cluster.
 #[derive(Debug, Serialize)]

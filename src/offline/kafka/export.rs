@@ -120,8 +120,8 @@ pub(super) fn refuse_mirroring(source: &ClusterImage) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "a mirror is still replicating {}, and Kafka cannot continue it. Start the cluster and run `ottla \
-         cluster-mirrors --stop`, with --force if the source cluster is permanently lost",
+        "a mirror is still replicating {}, and Kafka cannot continue the mirroring. Start the cluster and run `ottla \
+         cluster-mirrors --stop`, adding --force if the source cluster is permanently lost",
         listed(&names)
     ))
 }

@@ -93,7 +93,8 @@ fn open_sources(paths: &[PathBuf]) -> Result<(Vec<KafkaDir>, Vec<PathBuf>), Stri
 fn kraft_metadata(dirs: &[KafkaDir], notes: &mut Vec<String>) -> Result<ClusterImage, String> {
     let mut copies = Vec::new();
     for dir in dirs {
-        let cure = |why| format!("{why}. If other nodes have an intact {METADATA_LOG}, move this one elsewhere");
+        let cure =
+            |why| format!("{why}. If other nodes have an intact {METADATA_LOG}, move this node's copy elsewhere");
         copies.extend(read_metadata(dir, notes).map_err(cure)?);
     }
     newest_metadata(&copies, notes).ok_or_else(|| {

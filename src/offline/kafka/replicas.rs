@@ -36,7 +36,7 @@ pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) 
     if 2 * absent.len() > newest.voters.len() {
         notes.push(format!(
             "the metadata directories of most controllers were not specified (node {}). If the cluster kept running \
-             after node {} stopped, later topics, settings and records are missing",
+             after node {} stopped, topics, settings and records added after that are missing",
             listed(&absent),
             newest.node
         ));
@@ -99,7 +99,7 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     Err(format!(
         "the directories contain no in-sync replica of {} ({}). Specify all log directories of those brokers. If a \
-         broker stopped before it created a new partition, start the cluster once more",
+         broker stopped before it created a new partition, start the Kafka cluster once more so that it can do so",
         counted(missing.len(), "partition"),
         listed(&missing)
     ))

@@ -78,8 +78,8 @@ fn files(folders: &[PathBuf], prefix: &str) -> Result<Vec<(i64, PathBuf)>, Strin
             if let Some((_, other)) = files.first().filter(|(_, other)| !other.starts_with(folder)) {
                 let (other, path) = (other.display(), path.display());
                 return Err(format!(
-                    "{other} and {path} belong to different ZooKeeper servers. Specify only one server, which must \
-                     have run until the cluster was shut down"
+                    "{other} and {path} belong to different ZooKeeper servers. Specify the directories of only one \
+                     server, which must have been running until the cluster was shut down"
                 ));
             }
             files.push((zxid, path));
@@ -121,7 +121,7 @@ fn replay(znodes: &mut Znodes, last: i64, mut entry: Jute<'_>) -> Result<i64, St
     if zxid != last + 1 && zxid as u32 != 1 {
         return Err(format!(
             "the transactions between {last:#x} and {zxid:#x} are missing. Specify both dataDir and dataLogDir, or use \
-             those of another ZooKeeper server. Compressed snapshots are not supported"
+             the directories of another ZooKeeper server. Compressed snapshots are not supported"
         ));
     }
     apply(znodes, kind, entry).map(|()| zxid).ok_or_else(|| format!("transaction {zxid:#x} is malformed"))

@@ -56,7 +56,9 @@ impl ErasureClaim {
             return Err(format!("job {} does not erase any records", order.id));
         }
         if order.hashes.is_empty() {
-            return Err("the receipt has no key hashes. Download it again as a user with Delete on the topic".into());
+            return Err(
+                "the receipt has no key hashes. Download it again as a user with Delete permission on the topic".into(),
+            );
         }
         let read = || {
             let mut hashes: Vec<u128> = order.hashes.iter().map(|hash| from_hex(hash)).collect::<Option<_>>()?;

@@ -20,7 +20,7 @@ use ottla_tier_store::{Bucket, BucketError};
 
 const TABLES_AT_ONCE: usize = 32;
 const NAME_REMEDY: &str = "If the topic is new, verify again after the next restore point; if it was deleted, verify \
-                           again after its objects are reclaimed";
+                           again after its objects are removed from the bucket";
 
 /// The search of one cluster's packs.
 struct PackProof<'a> {
@@ -49,7 +49,7 @@ pub async fn prove_tier(
     }
     let (keys, mut objects) = (packs.keys().list().await.map_err(failed)?, Vec::new());
     if let Some((_, name)) = packs.visit_all(&mut |id, bytes| objects.push((id, bytes))).await.map_err(failed)? {
-        return Err(format!("{bucket}: cannot search packs/{name}: not a pack"));
+        return Err(format!("{bucket}: cannot search packs/{name}: not an Ottla data object"));
     }
     let kept = claim.destroyed_keys.iter().filter(|id| keys.contains(id));
     let findings = kept.map(|id| format!("{bucket} still contains key {id:016x}")).collect();

@@ -49,8 +49,8 @@ pub fn records(
             tracing::error!(
                 order = order.id,
                 topic = order.topic_name,
-                "this archived erasure job is missing from the bucket; repeat it and the topic's other erasures since \
-                 the backup"
+                "this archived erasure job is missing from the bucket; repeat this job and all other erasures in the \
+                 topic since the backup"
             );
             continue;
         }

@@ -74,7 +74,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "owner",
         aliases: &["developer", "ResourceOwner"],
-        summary: "Has full access to its resources. Can run Kafka Streams if application.id has the prefix",
+        summary: "Has full access to its resources. Can run Kafka Streams if application.id has the role's prefix",
         needs: &[ResourceType::Topic],
         topics: &[All],
         groups: &[All],
@@ -94,7 +94,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "operator",
         aliases: &["ClusterAdmin"],
-        summary: "Manages all topics, groups, brokers and quotas. Can also change ACLs, as reassignment needs Alter",
+        summary: "Manages all topics, groups, brokers and quotas. Can also change ACLs: reassignments require Alter",
         needs: &[],
         topics: MANAGE_TOPICS,
         groups: MANAGE_GROUPS,

@@ -62,8 +62,8 @@ impl ClusterAccess {
         let is_group = |principal: &String| principal.split_once(':').is_some_and(|(kind, _)| kind == GROUP);
         let has_groups = self.roles.values().flat_map(|role| &role.members).any(is_group);
         let dormant = format!(
-            "Found {} stored by an earlier version and not in effect. To activate one, review the role's permissions \
-             and assign the member again",
+            "Found {} stored by an earlier version and not in effect. To activate a membership, review the role's \
+             permissions and assign the member again",
             counted(facts.dormant_count, "membership")
         );
         let unread = format!("A role has a group as a member, but clients have no groups until {GROUPS_CLAIM} is set");

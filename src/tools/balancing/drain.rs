@@ -61,7 +61,7 @@ impl Leavers {
             None => Ok(leavers),
             Some(id) => Err(BalancingError::Invalid(format!(
                 "Node {id} is a voter in a static quorum (controller.quorum.voters) and cannot be removed, so nothing \
-                 was changed. Drain it without removing it, or convert to a dynamic quorum (see \
+                 was changed. Drain the node without --remove, or convert to a dynamic quorum (see \
                  docs/operate/operations.md)"
             ))),
         }

@@ -48,7 +48,7 @@ pub(super) fn explained(error: ClientError) -> String {
     match error {
         _ if error.lacks_facts() => "This cluster does not support mirrors: a broker or the controller is not Ottla, \
                                      or runs an earlier version. --bootstrap-server specifies the target cluster, and \
-                                     --mirror-config the source"
+                                     --mirror-config specifies the source"
             .into(),
         ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => refusal.message,
         other => other.into(),

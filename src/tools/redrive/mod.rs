@@ -251,8 +251,8 @@ impl RedriveRun<'_> {
         }
         let is_full = || {
             format!(
-                "{}-{partition}: too many scattered records were skipped before offset {} to track further progress in \
-                 group {}: redrive the skipped records, or specify another group with --memory",
+                "{}-{partition}: too many scattered records were skipped before offset {}, so group {} cannot track \
+                 further progress: redrive the skipped records, or specify another group with --memory",
                 plan.topic, offsets.start, plan.memory
             )
         };

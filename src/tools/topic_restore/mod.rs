@@ -39,8 +39,8 @@ const DEFAULT_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 
 /// What to do about a topic that clients have created or written to.
 const ADVICE: &str = "Clients recreate a deleted topic unless auto.create.topics.enable=false. Stop the topic's \
-                      clients, delete it and run this command again, or keep it and restore under another name with \
-                      --as";
+                      clients, delete the topic, and run this command again. Or keep the topic and restore under \
+                      another name with --as";
 
 /// What was restored.
 #[derive(Default)]

@@ -33,13 +33,14 @@ macro_rules! rules {
 
 rules! {
     DENIED Blocker "denied" "The user is not authorized to read everything that the mirror needs",
-        "Grant it Describe, Read and DescribeConfigs on the topics, and Describe and DescribeConfigs on the groups and \
-         the cluster. Or skip the topics with --exclude.";
+        "Grant the user Describe, Read and DescribeConfigs on the topics, and Describe and DescribeConfigs on the \
+         groups and the cluster. Or skip the topics with --exclude.";
     UNREADABLE Blocker "unreadable" "Some of the data to migrate is unavailable on the source",
         "Bring the brokers and partitions back online and run the check again. Or skip the topics with --exclude.";
     HANGING Blocker "hanging-transaction"
         "Hanging transactions block read_committed consumers, and the cutover would wait for them forever",
-        "Abort each one on the source: kafka-transactions.sh abort --topic TOPIC --partition N --start-offset OFFSET.";
+        "Abort each transaction on the source: kafka-transactions.sh abort --topic TOPIC --partition N --start-offset \
+         OFFSET.";
     SECURITY_PLUGIN Blocker "security-plugin"
         "Authentication or authorization uses Java plugins, which Ottla cannot run",
         "Use the built-in alternatives: ACLs, ssl.principal.mapping.rules, and PLAIN, SCRAM, OAUTHBEARER or client \
@@ -73,7 +74,7 @@ rules! {
         "Create each user on the target with the same password and mechanism (`ottla users`).";
     TOKENS Task "delegation-tokens" "Delegation tokens are not migrated",
         "Set delegation.token.secret.key on the target and have the owners create new tokens there.";
-    SUPER_USERS Task "super-users" "Super users are a broker setting, not ACLs, and are not migrated",
+    SUPER_USERS Task "super-users" "Super users are defined by a broker setting, not by ACLs, and are not migrated",
         "Copy super.users from the source's server.properties to the target's.";
     KERBEROS Task "kerberos" "Some clients may authenticate with Kerberos, which Ottla does not support",
         "Switch those clients to another SASL mechanism first.";
@@ -81,9 +82,9 @@ rules! {
         "Omit these settings on the target. ACLs, quotas and /metrics may be able to replace the plugins.";
     TIERED Task "tiered-storage"
         "The source uses tiered storage; Ottla has its own tiered storage and cannot read Kafka's",
-        "The mirror copies remote data through the brokers, so add it to the size and time estimates, which cover only \
-         local disks. Ottla's disks must be able to hold all of it: a mirrored topic is uploaded only after the \
-         cutover, and only with ottla.tier.url and remote.storage.enable set.";
+        "The mirror copies remote data through the brokers. The size and time estimates cover only local disks, so add \
+         the remote data to them. Ottla's disks must be able to hold all the data: a mirrored topic is uploaded only \
+         after the cutover, and only with ottla.tier.url and remote.storage.enable set.";
     BROKER_SETTINGS Task "broker-settings" "Broker settings are not migrated, and the target's values may differ",
         "Add the settings that you want to keep to the target's server.properties.";
     REFUSED_VALUE Task "refused-value" "Ottla rejects these values, so its defaults would apply",
@@ -92,7 +93,7 @@ rules! {
         "Only the start offsets of share groups are migrated: if a group has lag, records that it completed beyond \
          those offsets are redelivered",
         "Stop the producers and let the groups acknowledge all records before the cutover. This does not help if the \
-         source is older than Kafka 4.2, because it does not report share group lag.";
+         source is older than Kafka 4.2, because earlier releases do not report share group lag.";
     LONG_TRANSACTION Task "open-transaction"
         "Some transactions are still open, and the source cannot report whether they are hanging",
         "Run the check again later. A transaction is hanging if it is still open at the same offset after \
@@ -111,14 +112,14 @@ rules! {
         "Some records use message format v0 or v1; only the first batch of each partition was checked",
         "The mirror converts them to v2 and preserves their offsets. Clients older than Kafka 0.11 cannot read v2.";
     LEFT_OUT Note "settings-left-out" "The mirror does not copy these topic settings",
-        "If you need one and Ottla supports it (`ottla docs configuration`), set it with `ottla configs` after the \
-         cutover.";
+        "If you need one of these settings and Ottla supports it (`ottla docs configuration`), set it with `ottla \
+         configs` after the cutover.";
     INHERITED Note "inherited-settings"
         "Topics inherit values from the source's brokers that differ from Ottla's defaults",
-        "The mirror sets them on each topic if the target's default differs. For topics created after the cutover, \
-         change the target's defaults.";
+        "The mirror sets these values on each topic if the target's default differs. For topics created after the \
+         cutover, change the target's defaults.";
     NO_EFFECT Note "no-effect" "These settings have no effect in Ottla",
-        "For the settings that Ottla recognizes, `ottla docs configuration` explains why.";
+        "For the settings that Ottla recognizes, `ottla docs configuration` explains why they have no effect.";
     FUTURE_TIMESTAMPS Note "future-timestamps"
         "Like Kafka 4, Ottla rejects new records with timestamps more than one hour in the future",
         "If producers send such records, increase log.message.timestamp.after.max.ms on the target.";
@@ -129,12 +130,12 @@ rules! {
          consume them",
         "To keep them, apply the listed setting to each topic on the source.";
     FENCES Note "fences" "These ACLs deny Write to all users",
-        "The mirror copies such an ACL only if it predates the mirror and does not cover all topics. Any other is \
-         treated as a write fence for the cutover.";
+        "The mirror copies one of these ACLs only if it predates the mirror and does not cover all topics. Otherwise, \
+         the mirror assumes that the ACL blocks producers for the cutover, and skips it.";
     MIRRORED Note "already-there"
         "These topics already exist on the target with the same topic IDs: they were mirrored or imported",
         "Run `ottla migrate compare` to verify that they are complete.";
     FEWER_REPLICAS Task "fewer-replicas"
-        "Some topics have more replicas than the target has brokers, and will get fewer",
+        "Some topics have more replicas than the target has brokers, so their replication factor will be reduced",
         "Add brokers first, or increase the replication factor later with `ottla balance --replication-factor`.";
 }

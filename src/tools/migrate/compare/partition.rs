@@ -250,7 +250,7 @@ impl PartitionWalk {
         }
         for (count, why) in [
             (explained, "removed by compaction on the other side"),
-            (unchecked, "the topic is compacted, and it was not checked whether newer records supersede them"),
+            (unchecked, "the topic is compacted, and newer records may supersede them, which was not checked"),
         ] {
             if count > 0 {
                 self.found.leave_out(&self.name, format_args!("{} on one side only: {why}", counted(count, "record")));
