@@ -148,11 +148,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     wanted.retain(|acl| link.settings.acls.has(acl) && (!was_handed_over(acl) || is_of_a_mirror(acl)));
     wanted.retain(|acl| {
         let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
-        let fate = if is_older {
-            "older than the mirror, so it is copied"
-        } else {
-            "skipped as a write fence for the cutover"
-        };
+        let fate = if is_older { "older than the mirror, so it is copied" } else { "skipped as a cutover write fence" };
         if may_be_fence(acl) {
             notices.leave_out(Some(&acl.pattern.name), format!("the ACL that denies Write to User:* is {fate}"));
         }
