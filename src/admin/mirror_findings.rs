@@ -44,14 +44,20 @@ impl MirroredTopicFacts {
         let (trouble, text) = match (of.late_offsets(), &of.failure) {
             (Some(_), _) if of.stop_offset < Some(0) && self.is_forced => {
                 let end = of.late_end.unwrap_or_default();
-                (MirrorTrouble::LeftBehind, format!("no leader at the forced cutover; the source ends at offset {end}"))
+                (
+                    MirrorTrouble::LeftBehind,
+                    format!("the partition had no leader during the forced cutover; the source ends at offset {end}"),
+                )
             }
             (Some(late), _) if self.is_forced => {
                 (MirrorTrouble::LeftBehind, format!("the forced cutover left {} at the source", offsets_text(&late)))
             }
             (Some(late), _) => {
                 let late = offsets_text(&late);
-                (MirrorTrouble::Late, format!("{late} reached the source after the cutover, but not this cluster"))
+                (
+                    MirrorTrouble::Late,
+                    format!("{late} reached the source after the cutover and did not reach this cluster"),
+                )
             }
             (None, Some(failure)) => (MirrorTrouble::Failed, failure.trim_end_matches('.').to_owned()),
             (None, None) => {

@@ -69,7 +69,7 @@ impl UpgradeStatus {
         let older = older.map(|node| format!("node {}", node.id)).collect::<Vec<_>>().join(", ");
         let next = match older.is_empty() {
             true if self.finalized => return None,
-            true => "All nodes are upgraded; `ottla upgrade finalize` makes that permanent.".to_owned(),
+            true => "All nodes are upgraded; `ottla upgrade finalize` makes the upgrade permanent.".to_owned(),
             false => format!("Not upgraded yet: {older}."),
         };
         let release = match self.finalized_level {

@@ -439,7 +439,10 @@ pub static APIS: &[Api] = &[
         .requires(&[Alter.on(Cluster)])
         .under(94, "UnregisterController")
         .on(Scope::Both)
-        .gaps("only voters count as registered controllers: unregistering a voter fails, and any other ID succeeds"),
+        .gaps(
+            "only voters count as registered controllers: a request to unregister a voter fails, and a request for \
+             any other ID succeeds",
+        ),
 ];
 
 /// The row with this key.
@@ -508,12 +511,12 @@ pub fn apis() -> impl Iterator<Item = (i16, &'static str)> {
 /// The text of `docs/reference/apis.md`: what is served, and what Kafka 4.4 serves beyond it.
 pub fn apis_markdown() -> String {
     let mut text = String::from(
-        "# APIs\n\nGenerated from `src/api/table.rs`; do not edit. *Versions* lists the versions that Ottla supports, \
-         and *Kafka 4.4* the versions that Kafka supports. *Listeners* shows whether the API is available on broker \
-         listeners, controller listeners or both. *Handled by* shows which node processes the request: the broker that \
-         receives it, or a controller. Versions marked *old* require `ottla.old.request.versions.enable`: see [old \
-         clients](../develop/old-clients.md).\n\n| key | name | versions | Kafka 4.4 | listeners | handled by | \
-         limitations |\n|---|---|---|---|---|---|---|\n",
+        "# APIs\n\nGenerated from `src/api/table.rs`; do not edit. The *Versions* column lists the API versions that \
+         Ottla supports. The *Kafka 4.4* column lists the API versions that Kafka 4.4 supports. *Listeners* shows \
+         whether the API is available on broker listeners, controller listeners or both. *Handled by* shows which node \
+         processes the request: the broker that receives the request, a controller, or both. Versions marked *old* \
+         require `ottla.old.request.versions.enable`: see [old clients](../develop/old-clients.md).\n\n| key | name | \
+         versions | Kafka 4.4 | listeners | handled by | limitations |\n|---|---|---|---|---|---|---|\n",
     );
     for api in APIS {
         let decided = match api.route {

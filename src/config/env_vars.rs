@@ -92,7 +92,11 @@ pub fn dropped_backslashes(environment: &[(String, String)]) -> Vec<String> {
             .any(|rest| rest.starts_with(|next: char| next.is_ascii_graphic() && !"tnrfu\"=:".contains(next)))
     };
     let names = environment.iter().filter(|(name, value)| setting_name(name).is_some() && drops(value));
-    names.map(|(name, _)| format!("{name} has a backslash that is dropped, as in Kafka's image; double it")).collect()
+    names
+        .map(|(name, _)| {
+            format!("{name} has a backslash that is dropped, as in Kafka's image; write it as two backslashes")
+        })
+        .collect()
 }
 
 const SYNONYM: &str = "KAFKA_CFG_";

@@ -12,7 +12,7 @@ Generated from `src/config/table.rs`; do not edit.
 Ottla uses the same setting names as Apache Kafka 4.4, so you can start it with an existing `server.properties` file.
 Most settings that are specific to Ottla start with `ottla.`.
 
-If a setting is defined in more than one place, the first of these takes precedence:
+If a setting is defined in more than one place, the source that comes first in this list takes precedence:
 
 1. Dynamic per-broker configuration (`kafka-configs.sh --entity-type brokers --entity-name <id>`).
 2. Dynamic cluster-wide configuration (`--entity-default`).
@@ -47,7 +47,9 @@ pub fn configuration_markdown() -> String {
         text.push_str(&line(row, dynamic(row.update)));
     }
     text.push_str("\n## Topics\n\nAll topic settings can be changed at runtime. ");
-    text.push_str("If a topic does not set one, the broker setting under *Broker default* applies.\n\n");
+    text.push_str(
+        "If a topic does not override a setting, the broker setting in the *Broker default* column applies.\n\n",
+    );
     text.push_str(
         "| Name | Type | Default | Valid values | Broker default | Description |\n|---|---|---|---|---|---|\n",
     );
@@ -56,7 +58,9 @@ pub fn configuration_markdown() -> String {
         text.push_str(&line(row, &keys.join(", ")));
     }
     text.push_str("\n## Groups\n\nThese settings apply to a single group (resource type GROUP). ");
-    text.push_str("If a group does not set one, the broker setting under *Broker default* applies.\n\n");
+    text.push_str(
+        "If a group does not override a setting, the broker setting in the *Broker default* column applies.\n\n",
+    );
     text.push_str(
         "| Name | Type | Default | Valid values | Broker default | Description |\n|---|---|---|---|---|---|\n",
     );

@@ -79,7 +79,10 @@ impl RegistryVariables {
                 Protection::Authorizer => ("authorization", "set authorizer.class.name"),
             };
             (!names.is_empty() && !is_given(protection)).then(|| {
-                format!("{names}: the schema registry inherits {what} from the broker, which has none; {remedy}")
+                format!(
+                    "{names}: the schema registry inherits {what} from the broker, but the broker has no {what} \
+                     configured; {remedy}"
+                )
             })
         };
         [Protection::Tls, Protection::Login, Protection::Authorizer].into_iter().filter_map(refusal).collect()

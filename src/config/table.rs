@@ -247,7 +247,7 @@ const UNSIGNED: &str = "assertions are not generated, only read from sasl.oauthb
 const NO_WARMUP: &str = "warm-up tasks are not assigned, as in Kafka 4.4";
 const NO_JVM: &str = "Java classes cannot be loaded";
 const SMALL_INDEX: &str =
-    "there are no index files, but a small or dense index makes tiered topics upload less at a time";
+    "there are no index files, but a low value makes tiered topics upload data in smaller pieces, as in Kafka";
 const NO_SEGMENTS: &str = "the storage engine does not use segment or index files";
 const SYNCED: &str = "records are synced to disk before they are acknowledged; see ottla.sync.before.ack";
 const NO_PURGATORY: &str = "completed requests are freed immediately";
@@ -281,28 +281,28 @@ settings! {
 
     section "Log" {
         hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
-            "The delay after startup before the first retention check. If this is at most the default and \
-             log.retention.check.interval.ms is shorter, that interval is used instead.";
+            "The delay after startup before the first retention check. The first check runs no later than \
+             log.retention.check.interval.ms after startup, unless you set this delay above its default.";
     }
     section "Disk health" {
         "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
             "How long a read or write may take before its data directory is considered stalled. Replicas in a stalled \
              directory give up leadership and leave the ISR. 0 disables the check.";
         "ottla.scrub.bytes.per.second" ottla_scrub_bytes_per_second: i64 = "4194304", AtLeast(0), ClusterWide, Yes,
-            "The rate at which the scrubber reads each data directory to detect corruption. It drops to a quarter \
-             while clients are using the disk. 0 disables the scrubber.";
+            "The rate at which the scrubber, a background check for corruption, reads each data directory. While \
+             clients are using the disk, the scrubber reads at a quarter of this rate. 0 disables the scrubber.";
         "ottla.scrub.interval.ms" ottla_scrub_interval_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
             "The delay between scrubber passes.";
     }
     section "Tiered storage" {
         "ottla.tier.restore.point.retention.ms" ottla_tier_restore_point_retention_ms: i64 = "-1", AtLeast(-1),
             ClusterWide, Yes,
-            "How long older restore points and the objects they reference are retained, capped at one third of \
-             ottla.reclaim.delay.max.ms. -1 uses that cap, or six times ottla.tier.delete.delay.ms if that setting is \
-             below its default.";
+            "How long older restore points and the objects they reference are retained. The upper limit is one third \
+             of ottla.reclaim.delay.max.ms. -1 normally means this upper limit. If ottla.tier.delete.delay.ms is below \
+             its default, -1 means six times that delay instead.";
         "ottla.tier.metadata.runs" ottla_tier_metadata_runs: i32 = "8192", AtLeast(1), ClusterWide, Yes,
-            "The number of runs (ranges of uploaded batches) tracked in the cluster metadata, or two per tiered \
-             partition if that is greater. Older runs are indexed in the bucket.";
+            "How many uploaded offset ranges (runs) the cluster metadata tracks. The effective limit is at least two \
+             ranges per tiered partition. Older ranges are tracked by an index in the bucket.";
         "ottla.tier.sse" ottla_tier_sse: Option<String> = null, OneOf(&["AES256", "aws:kms", "aws:kms:dsse"]), ReadOnly,
             Yes,
             "The server-side encryption to request for S3 uploads. Set it if the bucket policy requires it.";
@@ -418,8 +418,10 @@ settings! {
             Ignored("backpressure is applied per connection"),
             "The number of queued requests at which the broker stops reading from sockets.";
         "queued.max.request.bytes" queued_max_request_bytes: i64 = "-1", Any, ReadOnly,
-            Partly("if not set, the limit is 512 MiB, or less when memory is low, whereas Kafka has no limit"),
-            "The total size of in-flight requests above which the broker stops reading large requests.";
+            Partly("the default limit is 512 MiB (less on a broker with little memory), whereas Kafka has no default \
+                    limit"),
+            "The limit on the total size of in-flight requests. Above this limit, the broker stops reading large \
+             requests.";
         "socket.send.buffer.bytes" socket_send_buffer_bytes: i32 = "102400", Any, ReadOnly,
             Ignored("the kernel sizes socket buffers automatically"),
             "The send buffer size (SO_SNDBUF) for client connections. -1 uses the OS default.";
@@ -523,14 +525,14 @@ settings! {
         "cordoned.log.dirs" cordoned_log_dirs: Vec<String> = "", Distinct, PerBroker, Yes,
             "The data directories in which no new replicas are placed.";
         "log.segment.bytes" log_segment_bytes: i32 = "1073741824", AtLeast(1048576), ClusterWide,
-            Partly("there are no segment files; this limits the batch size, the active part of a compacted log, and \
-                    the data awaiting upload to tiered storage"),
+            Partly("there are no segment files; this setting limits the batch size, how much recent data is exempt \
+                    from compaction, and how much data waits for upload to tiered storage"),
             "The maximum size of a log segment.";
         "log.roll.ms" log_roll_ms: Option<i64> = null, Any, ClusterWide,
-            Partly("there are no segment files; this limits the time span of records that are stored together"),
+            Partly("there are no segment files; this setting limits the time span of records that expire together"),
             "The age at which a log segment is rolled. Defaults to log.roll.hours.";
         "log.roll.hours" log_roll_hours: i32 = "168", AtLeast(1), ReadOnly,
-            Partly("there are no segment files; this limits the time span of records that are stored together"),
+            Partly("there are no segment files; this setting limits the time span of records that expire together"),
             "The age at which a log segment is rolled, in hours.";
         "log.roll.jitter.ms" log_roll_jitter_ms: Option<i64> = null, Any, ClusterWide, Ignored(NO_SEGMENTS),
             "The maximum random jitter applied to the segment roll time. Defaults to log.roll.jitter.hours.";
@@ -544,7 +546,7 @@ settings! {
         "log.retention.hours" log_retention_hours: i32 = "168", Any, ReadOnly, Yes,
             "How long records are retained, in hours.";
         "log.retention.bytes" log_retention_bytes: i64 = "-1", Any, ClusterWide, Yes,
-            "The partition size above which the oldest records are deleted. -1 means no size limit.";
+            "The maximum size of a partition. Above this size, the oldest records are deleted. -1 means no size limit.";
         "log.retention.check.interval.ms" log_retention_check_interval_ms: i64 = "300000", AtLeast(1), ReadOnly, Yes,
             "The interval between retention checks.";
         "log.cleanup.policy" log_cleanup_policy: CleanupPolicy = "delete", ListOf(&["compact", "delete"]),
@@ -683,7 +685,8 @@ settings! {
         "offsets.topic.num.partitions" offsets_topic_num_partitions: i32 = "50", AtLeast(1), ReadOnly, Yes,
             "The partition count of __consumer_offsets.";
         "offsets.topic.segment.bytes" offsets_topic_segment_bytes: i32 = "104857600", AtLeast(1), ReadOnly,
-            Partly("there are no segment files; this limits the batch size and the active part of the compacted log"),
+            Partly("there are no segment files; this setting limits the batch size and how much recent data is exempt \
+                    from compaction"),
             "The segment size of __consumer_offsets.";
         "offsets.topic.compression.codec" offsets_topic_compression_codec: i32 = "0", Between(0, 4), ReadOnly, Yes,
             "The compression codec of __consumer_offsets: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd). A \
@@ -711,8 +714,8 @@ settings! {
         "group.coordinator.rebalance.protocols"
             group_coordinator_rebalance_protocols: Vec<String> = "classic,consumer,streams",
             NonEmptyListOf(GROUP_TYPES), ReadOnly, Yes,
-            "The enabled group types, subject to the group.version and streams.version features. `classic` and `share` \
-             are enabled whether or not they are listed.";
+            "The enabled group types. A type may also require the group.version or streams.version feature. \
+             `classic` and `share` are enabled whether or not they are listed.";
         "group.coordinator.threads" group_coordinator_threads: i32 = "4", AtLeast(1), ReadOnly, Ignored(THREADS),
             "The number of group coordinator threads.";
         "group.coordinator.background.threads" group_coordinator_background_threads: i32 = "2", AtLeast(1), ReadOnly,
@@ -750,7 +753,8 @@ settings! {
             "The server-side assignors available to consumer groups. The first is the default.";
         "group.consumer.migration.policy" group_consumer_migration_policy: String = "bidirectional",
             OneOfAnyCase(MIGRATIONS), ReadOnly, Yes,
-            "The directions in which a group can be converted between the classic and consumer protocols.";
+            "Whether a group can be converted from the classic protocol to the consumer protocol (upgrade), \
+             back (downgrade), or in both directions.";
         "group.consumer.assignment.interval.ms" group_consumer_assignment_interval_ms: i32 = "1000", AtLeast(0),
             ClusterWide, Yes,
             "The minimum time between assignment computations for a consumer group.";
@@ -1126,7 +1130,7 @@ settings! {
         "telemetry.max.bytes" telemetry_max_bytes: i32 = "1048576", AtLeast(1), ReadOnly, Yes,
             "The maximum size of the metrics that a client can push in one request.";
         "metadata.log.dir" metadata_log_dir: Option<String> = null, Any, ReadOnly,
-            Ignored("metadata is stored in the data directory that was listed first when the node first started"),
+            Ignored("metadata is stored in the first data directory that was configured at the node's initial startup"),
             "The directory for the cluster metadata log.";
         "metadata.log.segment.bytes" metadata_log_segment_bytes: i32 = "1073741824", AtLeast(8388608), ReadOnly,
             Ignored(NO_SEGMENTS),
@@ -1135,7 +1139,7 @@ settings! {
             "The age at which a metadata log segment is rolled.";
         "metadata.max.retention.bytes" metadata_max_retention_bytes: i64 = "104857600", Any, ReadOnly,
             Ignored(METADATA_LOG),
-            "The total size of the metadata log and its snapshots above which old files are deleted.";
+            "The maximum total size of the metadata log and its snapshots. Above this size, old files are deleted.";
         "metadata.max.retention.ms" metadata_max_retention_ms: i64 = "604800000", Any, ReadOnly,
             Ignored(METADATA_LOG),
             "How long old metadata log segments and snapshots are retained.";
@@ -1150,20 +1154,20 @@ settings! {
             Ignored("an idle controller does not write records"),
             "The interval at which an idle controller writes a no-op record.";
         "remote.log.storage.system.enable" remote_log_storage_system_enable: bool = "false", Any, ReadOnly,
-            Ignored("tiered storage is enabled by ottla.tier.url, and this setting is then reported as true"),
+            Ignored("set ottla.tier.url to enable tiered storage; this setting is then reported as true"),
             "Whether tiered storage is enabled on the broker.";
         "log.local.retention.ms" log_local_retention_ms: i64 = "-2", AtLeast(-2), ClusterWide, Yes,
             "How long records stay on local disk in a tiered topic. -2 uses log.retention.ms.";
         "log.local.retention.bytes" log_local_retention_bytes: i64 = "-2", AtLeast(-2), ClusterWide,
             Yes,
-            "The local size of a tiered partition above which uploaded records are removed from disk. -2 uses \
-             log.retention.bytes.";
+            "The maximum amount of data that a tiered partition keeps on local disk. Above this size, records that \
+             have been uploaded are removed from disk. -2 uses log.retention.bytes.";
         "log.remote.copy.lag.ms" log_remote_copy_lag_ms: i64 = "0", AtLeast(-1), ClusterWide, Yes,
             "The age at which records are uploaded to tiered storage. -1 uses log.local.retention.ms.";
         "log.remote.copy.lag.bytes" log_remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
-            "Records are uploaded to tiered storage once this much newer data has been written. -1 uses \
-             log.local.retention.bytes.";
+            "How many bytes of newer data must be written to a partition before a record is uploaded to tiered \
+             storage. -1 uses log.local.retention.bytes.";
         "remote.log.storage.manager.class.name" remote_log_storage_manager_class_name: Option<String> = null, Any,
             ReadOnly, Ignored(TIER_OWN),
             "The Java class of the remote storage plugin.";
@@ -1290,7 +1294,7 @@ settings! {
             "The timeout for reading a response from the identity provider.";
         "sasl.login.refresh.buffer.seconds"
             sasl_login_refresh_buffer_seconds: i16 = "300", Any, PerBroker, Ignored(BY_FACTOR),
-            "The minimum remaining lifetime at which a credential is refreshed.";
+            "How long before its expiry a credential must be refreshed.";
         "sasl.login.refresh.min.period.seconds"
             sasl_login_refresh_min_period_seconds: i16 = "60", Any, PerBroker, Ignored(BY_FACTOR),
             "The minimum time between credential refreshes.";
@@ -1396,22 +1400,24 @@ settings! {
     }
     section "Ottla-specific settings" {
         "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, ClusterWide, Yes,
-            "Whether replicas acknowledge a record as soon as it is in memory, before it is synced to disk, as in \
-             Kafka. The record can be lost if all replicas crash. Transactions, compacted topics and internal topics \
-             always wait for the sync. Enable this only after every controller runs a version that supports it.";
+            "Whether replicas acknowledge a record as soon as it is in memory, as Kafka does, instead of waiting until \
+             it is synced to disk. The record can be lost if all replicas crash. Transactions, compacted topics and \
+             internal topics always wait for the sync. Before you enable this setting, upgrade every controller to a \
+             version that supports it.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
-            "Whether stored batches are sorted by partition when the disk has spare bandwidth. This speeds up reading \
-             one partition out of many. If false, only batches smaller than 4 KiB are sorted.";
+            "Whether the broker uses spare disk bandwidth to rewrite stored batches so that each partition's data is \
+             contiguous. This speeds up reads of a single partition on a broker that hosts many partitions. If false, \
+             only batches smaller than 4 KiB are rewritten.";
         "ottla.authorizer.log.rate.max" ottla_authorizer_log_rate_max: i32 = "100", AtLeast(1), ReadOnly, Yes,
-            "The maximum number of authorization denials logged per second. The next log line reports how many were \
-             suppressed.";
+            "The maximum number of authorization denials logged per second. Further denials are not logged, but the \
+             next log line reports their number.";
         "ottla.direct.io" ottla_direct_io: bool = "true", Any, ReadOnly, Yes,
             "Whether batches are read and written with direct I/O, bypassing the page cache. Disabling it increases \
              CPU and system memory usage.";
         "ottla.disk.reserve.bytes" ottla_disk_reserve_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
-            "The free space to reserve on each data directory's volume. When less is free, produce requests are \
-             rejected with a retriable error. 0 disables the reserve. -1 means 1 GiB or 5% of the volume, whichever is \
-             less.";
+            "The free space to reserve on each data directory's volume. When free space drops below this value, \
+             produce requests are rejected with a retriable error. 0 disables the reserve. -1 means 1 GiB or 5% of the \
+             volume, whichever is less.";
         "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
             "The percentage of idle memory that each cache can borrow, beyond its configured size, to serve lagging \
              consumers. The memory is released when it is needed elsewhere. Container memory limits are respected.";
@@ -1425,13 +1431,14 @@ settings! {
              MiB.";
         "ottla.memory.bytes" ottla_memory_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
             "The broker's memory limit, shared by requests, responses, caches and compaction. The minimum is 128 MiB. \
-             The host or container limit applies instead if it is lower, or if this is -1.";
+             -1 uses the memory limit of the host or container, which also caps any other value.";
         "ottla.metrics.listener" ottla_metrics_listener: String = "127.0.0.1:9404",
             Custom { check: rules::metrics_listener, allowed: "{host}:{port}, or empty" }, ReadOnly, Yes,
             "The address on which metrics are served over HTTP. An empty value disables the endpoint.";
         "ottla.old.request.versions.enable" ottla_old_request_versions_enable: bool = "false", Any, ClusterWide, Yes,
-            "Whether to accept the API versions that Kafka 3.9 supports and Kafka 4 removed, except for Produce and \
-             Fetch. Some old clients need them, such as sarama 1.38 with its default configuration.";
+            "Whether to accept the API versions that Kafka 3.9 supports and Kafka 4 removed. This setting does not \
+             apply to Produce and Fetch. Some old clients, such as sarama 1.38 with its default configuration, \
+             need the removed versions.";
         "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
             "The size of the cache for batches read from disk, shared by lagging consumers. It can grow into idle \
              memory when needed.";
@@ -1443,29 +1450,30 @@ settings! {
             "The token claim that lists the user's groups, such as `groups` or `realm_access.roles`. ACLs refer to \
              these groups as `Group:name`. If not set, clients belong to no groups.";
         "ottla.seal.delay.ms" ottla_seal_delay_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The maximum time before newly written batches are sealed, that is, sorted by partition into long-term \
-             data files. Values above one minute also disable early sealing from memory, which stores each partition \
-             more contiguously but requires reading all data back from disk.";
+            "The maximum time before newly written batches are sealed (moved into long-term data files, grouped by \
+             partition). The broker normally seals batches earlier, while they are still in memory. A value above one \
+             minute disables this early sealing: each partition is stored more contiguously, but all data must be read \
+             back from disk.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
             Ignored("requests are read as soon as they arrive"),
             "How long a producer's requests can accumulate in the socket before they are read.";
         "ottla.sync.before.ack" ottla_sync_before_ack: bool = "true", Any, ReadOnly, Yes,
-            "Whether records are synced to disk before they are acknowledged. Setting this to false is faster, but a \
-             machine crash can then lose acknowledged records.";
+            "Whether records are synced to disk before they are acknowledged. If false, writes are faster, but \
+             acknowledged records can be lost if a machine crashes.";
         "ottla.tail.cache.bytes" ottla_tail_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
-            "The size of the cache for recently appended batches, which serves consumers near the end of the log. It \
-             shrinks when consumers keep up, and can grow into idle memory when one falls behind.";
+            "The size of the cache for recently appended batches. This cache serves consumers near the end of the log. \
+             It shrinks when consumers keep up, and can grow into idle memory when a consumer falls behind.";
         "ottla.confirmed.directory.id" ottla_confirmed_directory_id: Option<String> = null,
             Custom { check: rules::confirmed_directory, allowed: "any, none, or a directory ID" }, ReadOnly, Yes,
-            "Allows a voter of a static quorum to rejoin with an empty metadata directory, for example after a disk \
-             replacement. Set it to the new directory's ID, `any` or `none`. If not set, running `storage format` \
-             serves as the confirmation. The container image sets `none` because it formats every empty volume \
-             automatically.";
+            "Confirms that a voter in a static quorum may rejoin with an empty metadata directory, for example after a \
+             disk replacement. Specify the new directory's ID, `any` to confirm every directory, or `none` to confirm \
+             no directory. If not set, running `storage format` counts as confirmation. The container image sets \
+             `none` because it formats every empty volume automatically.";
         "ottla.initial.controllers" ottla_initial_controllers: Vec<String> = "",
             Custom { check: rules::voters, allowed: "{id}@{host}:{port},..." }, ReadOnly, Yes,
             "The initial voters of a dynamic quorum, as an alternative to `storage format --initial-controllers`. The \
-             quorum is created once all of them are running and none has existing metadata. After that, a node with an \
-             empty directory joins as an observer.";
+             quorum is created once all of these voters are running, provided that none of them has existing metadata. \
+             After that, a node with an empty directory joins as an observer.";
         "ottla.unclean.start.enable" ottla_unclean_start_enable: bool = "false", Any, ReadOnly, Yes,
             "Whether a broker starts even if acknowledged data is missing, such as a data directory or part of its \
              metadata. The broker then serves the remaining data and deletes nothing. If false, startup fails with an \
@@ -1477,26 +1485,29 @@ settings! {
             "The IDs of the brokers being drained: their replicas are reassigned and they receive no new ones. Set by \
              `ottla drain`; not allowed in the configuration file.";
         "ottla.balance.enable" ottla_balance_enable: bool = "false", Any, ClusterWide, Yes,
-            "Whether the controller continuously balances replicas and leaders. It moves replicas onto new brokers and \
-             off full disks, and replaces the replicas of lost brokers.";
+            "Whether the controller continuously balances replicas and leaders. Balancing moves replicas onto new \
+             brokers and off full disks, and replaces the replicas of lost brokers.";
         "ottla.balance.once" ottla_balance_once: bool = "false", Any, ClusterWide, Yes,
-            "Starts a single balancing run, and is removed when the run completes. Set by `ottla balance`; not allowed \
-             in the configuration file.";
+            "Starts a single balancing run. This setting is removed when the run completes. Set by `ottla balance`; \
+             not allowed in the configuration file.";
         "ottla.balance.once.replication.factor" ottla_balance_once_replication_factor: i16 = "1", AtLeast(1),
             ClusterWide, Yes,
-            "The minimum replication factor to which the ottla.balance.once run raises every partition. It is removed \
-             when the run completes.";
+            "The minimum replication factor for the balancing run that ottla.balance.once starts. The run adds \
+             replicas to partitions that have fewer replicas than this. This setting is removed when the run \
+             completes.";
         "ottla.balance.moves.max" ottla_balance_moves_max: i32 = "10", Between(1, 1000), ClusterWide, Yes,
             "The maximum number of reassignments that the controller runs concurrently across the cluster.";
         "ottla.balance.throttle.bytes.per.second" ottla_balance_throttle_bytes_per_second: i64 = "52428800",
             AtLeast(1), ClusterWide, Yes,
             "The rate limit for draining and balancing traffic, per broker and in each direction. Records produced to \
-             a partition during its reassignment are replicated in addition to this limit.";
+             a partition during its reassignment do not count against this limit.";
         "ottla.balance.disk.percent.max" ottla_balance_disk_percent_max: i32 = "85", Between(10, 100), ClusterWide, Yes,
-            "The maximum disk usage of a broker, as a percentage of its replica data plus free space. Reassignments \
-             never take a broker above this limit, and balancing moves replicas off brokers that exceed it.";
+            "The maximum disk usage of a broker, in percent. The broker's capacity is calculated as the size of its \
+             replicas plus its free space. Reassignments never take a broker above this limit, and balancing moves \
+             replicas off brokers that exceed it.";
         "ottla.balance.broker.gone.ms" ottla_balance_broker_gone_ms: i64 = "1800000", AtLeast(0), ClusterWide, Yes,
-            "How long reassignments wait for a broker that is down. After this time, balancing replaces its replicas.";
+            "How long reassignments wait for a broker that is down. After this time, balancing replaces that broker's \
+             replicas with new replicas on other brokers.";
     }
     section "Tiered storage" {
         "ottla.tier.url" ottla_tier_url: String = "", Any, ReadOnly, Yes,
@@ -1541,21 +1552,23 @@ settings! {
             "How long an object stays in the bucket after it is no longer needed, so that reads in progress can \
              complete.";
         "ottla.tier.take.over" ottla_tier_take_over: i64 = "-1", AtLeast(-1), ClusterWide, Yes,
-            "Takes over tiered storage that another cluster owns. Set it to that owner's generation number, which the \
-             broker logs, and only if the other cluster is permanently shut down. -1 disables takeover.";
+            "Takes over tiered storage that another cluster owns. Use this setting only if the other cluster is \
+             permanently shut down. The value is the other cluster's generation number, which appears in the broker \
+             log. -1 disables takeover.";
     }
     section "Encryption at rest" {
         "ottla.encryption.root.key" ottla_encryption_root_key: Option<Password> = null, Any, ReadOnly, Yes,
             "The source of the root key: file:PATH, env:NAME or command:COMMAND. Once it is set, the metadata and \
-             internal topics are encrypted, and the node can no longer start without the key. If there are several \
-             keys, the first is the current one.";
+             internal topics are encrypted, and the node can no longer start without the key. If the source provides \
+             several keys, the first key is the current root key.";
         "ottla.encryption.key.ring" ottla_encryption_key_ring: String = "", Any, ReadOnly, Yes,
-            "The path to this node's key ring, the file that holds its keys encrypted with the root key. If empty, \
-             `key-ring` in the data directory that holds the metadata is used. Backups do not include the key ring and \
-             cannot be read without it.";
+            "The path to this node's key ring, a file that stores the node's keys, encrypted with the root key. The \
+             default is the file `key-ring` in the data directory that holds the metadata. Backups do not include the \
+             key ring and cannot be read without it.";
         "ottla.encrypt" ottla_encrypt: bool = "false", Any, ClusterWide, Yes,
-            "Whether topics are encrypted by default. The value is stored on each topic that it applies to, so \
-             disabling it later does not decrypt them. Requires ottla.encryption.root.key on every node.";
+            "Whether topics are encrypted by default. Encryption is recorded in each affected topic's own settings, so \
+             disabling this default later does not decrypt those topics. Requires ottla.encryption.root.key on every \
+             node.";
     }
     section "Mirrors" {
         hidden "mirror.metadata.refresh.interval.ms" mirror_metadata_refresh_interval_ms: i64 = "5000", AtLeast(100),
@@ -1568,7 +1581,8 @@ settings! {
             AtLeast(1), ClusterWide, Yes,
             "The maximum rate at which a broker fetches for each mirror, in bytes per second.";
         "ottla.mirror.stop.quiet.ms" ottla_mirror_stop_quiet_ms: i64 = "1000", AtLeast(0), ClusterWide, Yes,
-            "How long the source's end offsets must stay unchanged before a cutover considers the source drained.";
+            "During a mirror's cutover, how long the source cluster's end offsets must stay unchanged before the \
+             source is considered drained.";
     }
     section "Console" {
         "ottla.console.listener" ottla_console_listener: String = "127.0.0.1:9480", WEB_ADDRESS, ReadOnly, Yes,
@@ -1579,14 +1593,15 @@ settings! {
             "The external URL of the console behind a reverse proxy, including the path, such as \
              `https://ops.example.com/kafka`.";
         "ottla.console.anonymous.enable" ottla_console_anonymous_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether the console can run without authentication on any address. If false, this is allowed only on \
-             loopback, or on an address that already has an unauthenticated Kafka listener.";
+            "Whether the console can run without authentication on any address. If false, unauthenticated access is \
+             allowed only on a loopback address, or on an address that already has an unauthenticated Kafka listener.";
         "ottla.console.session.timeout.ms" ottla_console_session_timeout_ms: i32 = "43200000", AtLeast(1000),
             ReadOnly, Yes,
             "The maximum lifetime of a console login session.";
         "ottla.console.oidc.client.id" ottla_console_oidc_client_id: String = "", Any, ReadOnly, Yes,
-            "The console's OIDC client ID at the identity provider in sasl.oauthbearer.expected.issuer. The redirect \
-             URI is the console's URL followed by /oidc. An empty value disables OIDC login.";
+            "The console's OIDC client ID, as registered with the identity provider that \
+             sasl.oauthbearer.expected.issuer specifies. The redirect URI is the console's URL followed by /oidc. An \
+             empty value disables OIDC login.";
         "ottla.console.oidc.client.secret" ottla_console_oidc_client_secret: Option<Password> = null, Any,
             ReadOnly, Yes,
             "The console's OIDC client secret. Not needed for a public client.";
@@ -1605,9 +1620,9 @@ settings! {
             "The replication factor of the schemas topic, capped at the number of brokers.";
         "ottla.registry.compatibility.level" ottla_registry_compatibility_level: String = "BACKWARD",
             OneOfAnyCase(COMPATIBILITY_LEVELS), ReadOnly, Yes,
-            "The default compatibility level, used unless one is set through /config.";
+            "The default schema compatibility level. A level set through the /config endpoint takes precedence.";
         "ottla.registry.mode.mutability" ottla_registry_mode_mutability: bool = "true", Any, ReadOnly, Yes,
-            "Whether the registry and subject modes can be changed through /mode.";
+            "Whether the mode of the registry or of a subject can be changed through the /mode endpoint.";
         "ottla.registry.group.id" ottla_registry_group_id: String = "schema-registry", Any, ReadOnly, Yes,
             "The group ID that an external schema registry uses for leader election. While that group has members, \
              Ottla's registry is read-only.";
@@ -1624,10 +1639,10 @@ settings! {
             "The address that the REST proxy listens on, typically with port 8082. An empty value disables the proxy.";
         "ottla.rest.consumer.instance.timeout.ms" ottla_rest_consumer_instance_timeout_ms: i32 = "300000", AtLeast(1),
             ReadOnly, Yes,
-            "How long a consumer instance can be idle before it is deleted.";
+            "How long a REST proxy consumer instance can be idle before it is deleted.";
         "ottla.rest.consumer.instances.max" ottla_rest_consumer_instances_max: i32 = "1250", AtLeast(0), ReadOnly, Yes,
-            "The maximum number of consumer instances on this node. A single authenticated principal can use up to 80% \
-             of them.";
+            "The maximum number of REST proxy consumer instances on this node. A single authenticated principal can \
+             use up to 80% of them.";
         "ottla.rest.consumer.request.bytes.max" ottla_rest_consumer_request_bytes_max: i32 = "67108864", AtLeast(1),
             ReadOnly, Yes,
             "The maximum total size of the keys and values returned by one consume request.";
@@ -1636,8 +1651,8 @@ settings! {
             "The maximum time that a consume request waits for records.";
         "ottla.http.allowed.hosts" ottla_http_allowed_hosts: Vec<String> = "", Any, ReadOnly, Yes,
             "Additional hostnames that browsers and local clients can use to reach the console, schema registry and \
-             REST proxy. `*` allows all. IP addresses, advertised hosts and names that cannot exist in public DNS are \
-             always allowed.";
+             REST proxy. `*` allows all hostnames. IP addresses, advertised hosts and names that cannot exist in \
+             public DNS are always allowed.";
         "ottla.http.login.listeners" ottla_http_login_listeners: Vec<String> = "", Any, ReadOnly, Yes,
             "The Kafka listeners whose authentication and TLS settings apply to the console, schema registry and REST \
              proxy. If empty, all client listeners are used.";
@@ -1693,8 +1708,8 @@ settings! {
             Custom { check: rules::throttled_replicas, allowed: THROTTLED }, PerTopic, Yes,
             "The replicas whose replication is throttled on the leader side.";
         "local.retention.bytes" local_retention_bytes: i64 = "-2", AtLeast(-2), PerTopic, Yes,
-            "The local size of a tiered partition above which uploaded records are removed from disk. -2 uses \
-             retention.bytes.",
+            "The maximum amount of data that a tiered partition keeps on local disk. Above this size, records that \
+             have been uploaded are removed from disk. -2 uses retention.bytes.",
             from &[("log.local.retention.bytes", 1)];
         "local.retention.ms" local_retention_ms: i64 = "-2", AtLeast(-2), PerTopic, Yes,
             "How long records stay on local disk in a tiered topic. -2 uses retention.ms.",
@@ -1733,12 +1748,13 @@ settings! {
             "The replicas of a mirrored topic that are throttled.";
         hidden "mirror.unclean.leader.election.enable" mirror_unclean_leader_election_enable: bool = "false", Any,
             PerTopic, Yes,
-            "Whether a mirror truncates records that its source has lost. If false, mirroring of the affected \
-             partition fails.";
+            "Whether a mirror truncates its copy of a partition when the source cluster has lost records. If false, \
+             mirroring of the affected partition fails.";
         hidden "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, PerTopic, Yes,
-            "Whether replicas acknowledge a record as soon as it is in memory, before it is synced to disk, as in \
-             Kafka. The record can be lost if all replicas crash. Transactions, compacted topics and internal topics \
-             always wait for the sync. Enable this only after every controller runs a version that supports it.",
+            "Whether replicas acknowledge a record as soon as it is in memory, as Kafka does, instead of waiting until \
+             it is synced to disk. The record can be lost if all replicas crash. Transactions, compacted topics and \
+             internal topics always wait for the sync. Before you enable this setting, upgrade every controller to a \
+             version that supports it.",
             from &[("ottla.ack.from.memory", 1)];
         hidden "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1),
             PerTopic, Yes,
@@ -1748,8 +1764,8 @@ settings! {
         "preallocate" preallocate: bool = "false", Any, PerTopic, Ignored(NO_SEGMENTS),
             "Whether segment files are preallocated to their full size.", from &[("log.preallocate", 1)];
         "remote.copy.lag.bytes" remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), PerTopic, Yes,
-            "Records are uploaded to tiered storage once this much newer data has been written. -1 uses \
-             local.retention.bytes.",
+            "How many bytes of newer data must be written to a partition before a record is uploaded to tiered \
+             storage. -1 uses local.retention.bytes.",
             from &[("log.remote.copy.lag.bytes", 1)];
         "remote.copy.lag.ms" remote_copy_lag_ms: i64 = "0", AtLeast(-1), PerTopic, Yes,
             "The age at which records are uploaded to tiered storage. -1 uses local.retention.ms.",
@@ -1761,14 +1777,15 @@ settings! {
         "remote.storage.enable" remote_storage_enable: bool = "false", Any, PerTopic, Yes,
             "Whether this topic uses tiered storage. Requires ottla.tier.url on the brokers.";
         "retention.bytes" retention_bytes: i64 = "-1", Any, PerTopic, Yes,
-            "The partition size above which the oldest records are deleted. A negative value means no size limit.",
+            "The maximum size of a partition. Above this size, the oldest records are deleted. A negative value means \
+             no size limit.",
             from &[("log.retention.bytes", 1)];
         "retention.ms" retention_ms: i64 = "604800000", AtLeast(-1), PerTopic, Yes,
             "How long records are retained before they are deleted. -1 means no time limit.",
             from &[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)];
         "segment.bytes" segment_bytes: i32 = "1073741824", AtLeast(1048576), PerTopic,
-            Partly("there are no segment files; this limits the batch size, the size of each range uploaded to tiered \
-                    storage, and the active part of a compacted log"),
+            Partly("there are no segment files; this setting limits the batch size, the size of each offset range \
+                    uploaded to tiered storage, and how much recent data is exempt from compaction"),
             "The maximum size of a log segment.", from &[("log.segment.bytes", 1)];
         "segment.index.bytes" segment_index_bytes: i32 = "10485760", AtLeast(4), PerTopic, Partly(SMALL_INDEX),
             "The maximum size of a segment's offset index.", from &[("log.index.size.max.bytes", 1)];
@@ -1776,8 +1793,8 @@ settings! {
             "The maximum random jitter applied to the segment roll time.",
             from &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)];
         "segment.ms" segment_ms: i64 = "604800000", AtLeast(1), PerTopic,
-            Partly("there are no segment files; this limits the time span of records that are stored together, await \
-                    compaction, or await upload to tiered storage"),
+            Partly("there are no segment files; this setting limits the time span of records that expire together, and \
+                    how long new records wait before they can be compacted or uploaded to tiered storage"),
             "The age at which a log segment is rolled.", from &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)];
         "unclean.leader.election.enable" unclean_leader_election_enable: bool = "false", Any, PerTopic,
             Yes,
@@ -1787,13 +1804,13 @@ settings! {
     }
     section "Tiered topics" {
         hidden "ottla.tier.fetch.back" ottla_tier_fetch_back: bool = "false", Any, PerTopic, Yes,
-            "Whether every replica downloads the records that exist only in tiered storage. Once this completes, you \
-             can set remote.storage.enable=false without losing data.";
+            "Whether every replica downloads the records that exist only in tiered storage. Once the download \
+             completes, you can set remote.storage.enable=false without losing data.";
     }
     section "Encrypted topics" {
         hidden "ottla.encrypt" ottla_encrypt: bool = "false", Any, PerTopic, Yes,
-            "Whether the topic's records are encrypted on disk, in backups and in tiered storage. Existing records are \
-             rewritten. Requires ottla.encryption.root.key on every node.",
+            "Whether the topic's records are encrypted on disk, in backups and in tiered storage. Changing this \
+             setting rewrites existing records. Requires ottla.encryption.root.key on every node.",
             from &[("ottla.encrypt", 1)];
     }
     section "Schema validation" {
@@ -1938,10 +1955,10 @@ settings! {
         "metrics" metrics: Vec<String> = "", Distinct, PerSubscription, Yes,
             "The name prefixes of the metrics that clients should push. `*` selects all metrics.";
         "interval.ms" interval_ms: i32 = "300000", Any, PerSubscription, Yes,
-            "The interval at which clients push metrics, from 100 to 3600000.";
+            "The interval at which clients push metrics, in milliseconds (100 to 3600000).";
         "match" match_: Vec<String> = "", Distinct, PerSubscription, Yes,
-            "The clients that this subscription applies to, as attribute=regex patterns. A client must match all of \
-             them.";
+            "The clients that this subscription applies to, as attribute=regex patterns. A client must match every \
+             pattern.";
     }
 }
 

@@ -160,7 +160,7 @@ impl DevPorts {
         let first = options.port.or((!options.free_ports).then_some(KAFKA_PORT));
         if let Some(first) = first.filter(|first| first.checked_add(options.nodes - 1).is_none()) {
             return Err(DevFailure::Usage(format!(
-                "--port {first}: the ports of {} nodes would exceed 65535",
+                "--port {first}: with {} nodes, the highest port would exceed 65535",
                 options.nodes
             )));
         }

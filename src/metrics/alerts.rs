@@ -17,7 +17,7 @@ const ALERTS: &[AlertRow<&str>] = &[
     ("OttlaNoController", "1m", "critical",
         "sum by (job) (kafka_controller_kafkacontroller_activecontrollercount{JOB}) != 1",
         "The cluster does not have exactly one active controller. Check that a majority of controllers is running and \
-         that all are scraped"),
+         that Prometheus scrapes every controller"),
     ("OttlaPartitionsOffline", "1m", "critical", "kafka_controller_kafkacontroller_offlinepartitionscount{JOB} > 0",
         "Partitions cannot be read or written. `ottla_partition_without_leader` lists them with the reason"),
     ("OttlaBelowMinIsr", "1m", "critical",
@@ -34,16 +34,16 @@ const ALERTS: &[AlertRow<&str>] = &[
          disk"),
     ("OttlaDiskFillsUp", "30m", "warning",
         r#"predict_linear(node_filesystem_avail_bytes{mountpoint="/var/lib/ottla"}[6h], 86400) < 0"#,
-        "The disk is predicted to fill up within a day. This rule requires node_exporter; set its mount point to that \
-         of `log.dirs`"),
+        "The disk is predicted to fill up within a day. This rule requires node_exporter; set the mount point in the \
+         rule to the volume that holds `log.dirs`"),
     ("OttlaSlowDisk", "10m", "warning",
         "histogram_quantile(0.99, rate(ottla_disk_sync_duration_seconds_bucket{JOB}[5m])) > 1",
         "The 99th percentile of disk sync latency exceeds one second, which delays producers. Check the disk"),
     ("OttlaUnderReplicated", "10m", "warning",
         "sum by (job) (kafka_server_replicamanager_underreplicatedpartitions{JOB}) > 0",
-        "Partitions are under-replicated. `ottla_replicas_out_of_sync` identifies the broker"),
+        "Partitions are under-replicated. `ottla_replicas_out_of_sync` shows which broker is behind"),
     ("OttlaBrokerFenced", "10m", "warning", "kafka_controller_kafkacontroller_fencedbrokercount{JOB} > 0",
-        "A registered broker is fenced. `/health/ready` identifies it"),
+        "A registered broker is fenced. `/health/ready` shows which broker"),
     ("OttlaUncleanElection", "0m", "warning",
         "increase(kafka_controller_controllerstats_uncleanleaderelections_total{JOB}[10m]) > 0",
         "An unclean leader election may have lost committed records. Compare the data with what producers sent"),
@@ -60,7 +60,7 @@ const ALERTS: &[AlertRow<&str>] = &[
          addresses"),
     ("OttlaCertificateExpires", "10m", "warning",
         "ottla_certificate_expiry_timestamp_seconds{JOB} - time() < 14 * 86400",
-        "A certificate expires within 14 days. Replace its file; no restart is needed"),
+        "A certificate expires within 14 days. Replace the certificate file; no restart is needed"),
     // The broker stops accepting connections when they take three quarters of the limit.
     ("OttlaFileDescriptors", "10m", "warning", "process_open_fds{JOB} > 0.7 * process_max_fds{JOB}",
         "The node is using more than 70% of its open files limit. Increase `LimitNOFILE` or `ulimit -Hn`, and restart"),

@@ -43,9 +43,11 @@ impl Condition {
         text: "this controller is only an observer",
         sessions_unlogged: 2,
         alert: ("OttlaControllerOnlyObserves", "10m", "warning"),
-        cause: "In a dynamic quorum, a new controller or one with a new disk cannot vote until it is added as a voter",
-        solution: "Run `kafka-metadata-quorum remove-controller` for the old disk's voter, then `add-controller`. \
-                   Alternatively, set `controller.quorum.auto.join.enable=true`",
+        cause: "In a dynamic quorum, a controller that is new or has a new disk cannot vote until it is added as a \
+                voter",
+        solution: "If the disk was replaced, remove the old voter with `kafka-metadata-quorum remove-controller`. Then \
+                   add this controller with `add-controller`. Alternatively, set \
+                   `controller.quorum.auto.join.enable=true`",
     };
     pub const VOTER_SILENT: Condition = Condition {
         name: "voter_silent",
@@ -68,9 +70,9 @@ impl Condition {
         text: "this node is catching up",
         sessions_unlogged: 3,
         alert: ("OttlaNodeCatchesUp", "30m", "warning"),
-        cause: "Replicas on this node are not in the ISR because it was down, has a new disk, or is too slow",
-        solution: "Wait for `/health/caught-up` before you stop another node. If the lag does not decrease, check the \
-                   disk, the network and the replication quotas",
+        cause: "Replicas on this node are not in the ISR because the node was down, has a new disk, or is too slow",
+        solution: "Wait until `/health/caught-up` succeeds before you stop another node. If the lag does not decrease, \
+                   check the disk, the network and the replication quotas",
     };
     pub const DISK_STALLED: Condition = Condition {
         name: "disk_stalled",
@@ -79,8 +81,8 @@ impl Condition {
         alert: ("OttlaDiskStalled", "0m", "critical"),
         cause: "A read or write has taken longer than `ottla.disk.stall.timeout.ms`, or reads are failing. The \
                 directory's replicas have left the ISR, except where no other replica is in sync",
-        solution: "Check the disk, its controller or the network storage. The replicas rejoin automatically when I/O \
-                   recovers",
+        solution: "Check the disk, the disk controller or the network storage. The replicas rejoin automatically when \
+                   I/O recovers",
     };
     pub const DISK_PROBATION: Condition = Condition {
         name: "disk_probation",
@@ -97,8 +99,9 @@ impl Condition {
         sessions_unlogged: 0,
         alert: ("OttlaRecordsUnreadable", "0m", "critical"),
         cause: "No available replica has a good copy of the records. Consumers of this replica cannot read past them",
-        solution: "Start the brokers that host the other replicas; the repair is retried every few seconds. Otherwise, \
-                   restore the topic from a backup, or discard the records with `ottla skip-damaged`",
+        solution: "Start the brokers that host the other replicas; the repair is retried every few seconds. If no \
+                   replica has a good copy, restore the topic from a backup, or discard the records with `ottla \
+                   skip-damaged`",
     };
     pub const INDEX_DAMAGED: Condition = Condition {
         name: "index_damaged",
@@ -151,8 +154,8 @@ impl Condition {
         text: "SCRAM users specified at format time do not exist",
         sessions_unlogged: 1,
         alert: ("OttlaFormattedUsersMissing", "5m", "warning"),
-        cause: "`--add-scram` takes effect only on the first controller to become active, which was formatted without \
-                these users",
+        cause: "`--add-scram` takes effect only on the first controller that becomes active. That controller was \
+                formatted without these users",
         solution: "Add the users with `kafka-configs`. If they are not needed, the warning clears at the next restart",
     };
     pub const MIRROR_LATE: Condition = Condition {
@@ -161,16 +164,16 @@ impl Condition {
         sessions_unlogged: 0,
         alert: ("OttlaMirrorLateRecords", "0m", "critical"),
         cause: "A producer is still writing to the old cluster. Its records are missing from this cluster",
-        solution: "Switch that producer to this cluster, and copy the offsets listed by `ottla cluster-mirrors \
-                   --describe`. Then use `--delete` to stop monitoring the source",
+        solution: "Switch that producer to this cluster, and copy the records at the offsets listed by `ottla \
+                   cluster-mirrors --describe`. Then use `--delete` to stop monitoring the source",
     };
     pub const MIRROR_FAILED: Condition = Condition {
         name: "mirror_failed",
         text: "a mirrored partition has failed",
         sessions_unlogged: 0,
         alert: ("OttlaMirrorFailed", "0m", "warning"),
-        cause: "The mirror would have to skip or drop records, or the topic was deleted at the source",
-        solution: "Run `ottla cluster-mirrors --describe --failed` to see what would be lost, and `--recover` to \
+        cause: "Mirroring cannot continue without skipping or dropping records, or the topic was deleted at the source",
+        solution: "Run `ottla cluster-mirrors --describe --failed` to see what would be lost. Use `--recover` to \
                    accept the loss",
     };
     pub const MIRROR_SOURCE_SILENT: Condition = Condition {
@@ -180,7 +183,7 @@ impl Condition {
         alert: ("OttlaMirrorSourceSilent", "5m", "warning"),
         cause: "The source is down or unreachable, rejects the mirror's credentials, or denies access to a topic. The \
                 mirror is falling behind",
-        solution: "Fix the source; the mirror retries automatically. To change its credentials, use `ottla \
+        solution: "Fix the source; the mirror retries automatically. To change the mirror's credentials, use `ottla \
                    cluster-mirrors --alter`. If the source is permanently lost, `--stop --force` makes the topics \
                    writable",
     };
@@ -189,10 +192,10 @@ impl Condition {
         text: "another cluster owns the tiered storage",
         sessions_unlogged: 0,
         alert: ("OttlaTierOtherOwner", "0m", "critical"),
-        cause: "This cluster is a copy or was just restored, or another cluster with the same ID has claimed the \
-                bucket. This cluster does not upload or delete anything, so its disks fill up",
+        cause: "This cluster was just restored or is a copy of another cluster, or another cluster with the same ID \
+                has claimed the bucket. This cluster does not upload or delete anything, so its disks fill up",
         solution: "After a restore or recovery, wait; the message shows what is pending. Otherwise, stop one of the \
-                   two clusters permanently. To keep this one, set `ottla.tier.take.over` to the generation in the \
+                   two clusters permanently. To keep this cluster, set `ottla.tier.take.over` to the generation in the \
                    message",
     };
     pub const TIER_FAILS: Condition = Condition {
@@ -220,8 +223,8 @@ impl Condition {
         text: "the tiered storage restore point is out of date",
         sessions_unlogged: 1,
         alert: ("OttlaTierRestorePointOld", "5m", "warning"),
-        cause: "The last restore point is older than three times `ottla.tier.restore.point.interval.ms`. A restore \
-                from the bucket would miss later changes",
+        cause: "No restore point has been written for more than three times `ottla.tier.restore.point.interval.ms`. A \
+                restore from the bucket would miss later changes",
         solution: "Check the log of the live broker with the lowest ID to see why it cannot write to the bucket",
     };
     pub const ORDER_OPEN: Condition = Condition {
@@ -229,8 +232,8 @@ impl Condition {
         text: "an erasure, re-encryption or key rotation job has not completed",
         sessions_unlogged: 0,
         alert: ("OttlaOrderOpen", "0m", "warning"),
-        cause: "A broker or tiered storage has not completed the job after one day, and still stores the records or \
-                the old keys",
+        cause: "The job started more than a day ago, but the records or the old keys are still stored on a broker or \
+                in tiered storage",
         solution: "Start the broker named in the message, or unregister it and destroy its disks. If the job is \
                    waiting for tiered storage, restore access to the bucket",
     };
@@ -280,8 +283,8 @@ pub const MIRROR_INCOMPLETE: Condition = Condition {
     text: "a mirror is missing a topic, group offset or ACL from its source",
     sessions_unlogged: 3,
     alert: ("OttlaMirrorIncomplete", "5m", "warning"),
-    cause: "The item cannot be created on this cluster, or conflicts with an existing one. It blocks a cutover and \
-            would be missing after a failover",
+    cause: "The topic, offset or ACL cannot be created on this cluster, or conflicts with one that already exists. The \
+            missing item blocks a cutover and would be unavailable after a failover",
     solution: "Run `ottla cluster-mirrors --describe` to list each item and its remedy. To skip an item, exclude it \
                with `--alter`",
 };
@@ -297,8 +300,9 @@ pub const STATE_LIMITED: Condition = Condition {
     text: "new producers, groups or offsets are rejected",
     sessions_unlogged: 0,
     alert: ("OttlaStateLimited", "5m", "warning"),
-    cause: "Producer, group or offset state has reached its share of `ottla.memory.bytes`, for one principal or in \
-            total. New ones are rejected with `POLICY_VIOLATION`; existing ones keep working",
+    cause: "The memory used for producers, groups or committed offsets has reached either the per-principal limit or \
+            the total limit. Both limits are derived from `ottla.memory.bytes`. New producers, groups or offsets are \
+            rejected with `POLICY_VIOLATION`; existing ones keep working",
     solution: "Check the log for the limit and the principal. Delete unused groups, fix any client that keeps creating \
                producers, or increase `ottla.memory.bytes`",
 };

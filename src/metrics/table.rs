@@ -52,7 +52,8 @@ metrics! {
         "Reads that found corrupt data on disk. The corrupt data was not served.";
     PARTITION_COUNT Gauge "kafka_server_replicamanager_partitioncount" [] "Partitions hosted by this broker.";
     LATE_TRANSACTIONS Gauge "kafka_server_replicamanager_partitionswithlatetransactionscount" []
-        "Leader partitions with an overdue transaction. Find it with `kafka-transactions.sh find-hanging`.";
+        "Leader partitions with a transaction that has been open too long. Find the transaction with \
+         `kafka-transactions.sh find-hanging`.";
     VERIFICATION_FAILURES Counter "kafka_server_addpartitionstotxnmanager_verificationfailurerate_total" []
         "Writes rejected because the partition could not be verified as part of the transaction.";
     TRANSACTIONAL_IDS Gauge "ottla_transactional_ids" ["state"]
@@ -91,7 +92,8 @@ metrics! {
     OFFLINE_PARTITION Gauge "ottla_partition_without_leader" ["topic" "partition" "why"]
         "1 for each partition without a leader (at most 100), with the reason. Reported by the active controller.";
     OUT_OF_SYNC Gauge "ottla_replicas_out_of_sync" ["broker"]
-        "Out-of-sync replicas of partitions led by this broker, by the broker that hosts them.";
+        "Out-of-sync replicas of partitions that this broker leads. The label identifies the broker that hosts the \
+         replicas.";
     GLOBAL_TOPICS Gauge "kafka_controller_kafkacontroller_globaltopiccount" []
         "Topics in the cluster. Reported by the active controller.";
     GLOBAL_PARTITIONS Gauge "kafka_controller_kafkacontroller_globalpartitioncount" []
@@ -107,20 +109,22 @@ metrics! {
     LAST_APPLIED Gauge "kafka_controller_kafkacontroller_lastappliedrecordoffset" []
         "Offset of the last metadata record applied.";
     PARTITION_UNDER_MIN_ISR Gauge "kafka_cluster_partition_underminisr" ["topic" "partition"]
-        "1 if below min.insync.replicas.";
-    PARTITION_AT_MIN_ISR Gauge "kafka_cluster_partition_atminisr" ["topic" "partition"] "1 if at min.insync.replicas.";
+        "1 if the ISR is smaller than min.insync.replicas.";
+    PARTITION_AT_MIN_ISR Gauge "kafka_cluster_partition_atminisr" ["topic" "partition"]
+        "1 if the ISR size equals min.insync.replicas.";
     PARTITION_UNDER_REPLICATED Gauge "kafka_cluster_partition_underreplicated" ["topic" "partition"]
         "1 if the ISR is smaller than the replica list.";
     PARTITION_ISR Gauge "kafka_cluster_partition_insyncreplicascount" ["topic" "partition"]
-        "In-sync replicas; 0 on a follower.";
-    PARTITION_REPLICAS Gauge "kafka_cluster_partition_replicascount" ["topic" "partition"] "Replicas; 0 on a follower.";
+        "Number of in-sync replicas. Followers report 0.";
+    PARTITION_REPLICAS Gauge "kafka_cluster_partition_replicascount" ["topic" "partition"]
+        "Number of replicas. Followers report 0.";
     PARTITION_LSO_LAG Gauge "kafka_cluster_partition_laststableoffsetlag" ["topic" "partition"]
         "High watermark minus last stable offset.";
     LOG_SIZE Gauge "kafka_log_log_size" ["topic" "partition"] "Log size in bytes.";
     LOG_START Gauge "kafka_log_log_logstartoffset" ["topic" "partition"] "First readable offset.";
     LOG_END Gauge "kafka_log_log_logendoffset" ["topic" "partition"] "Offset of the next record.";
     LOG_SEGMENTS Gauge "kafka_log_log_numlogsegments" ["topic" "partition"]
-        "Chunks in the log's time index (the equivalent of Kafka's segments).";
+        "Offset ranges in the log that expire as a unit (the equivalent of Kafka's segments).";
     UNCLAIMED_PARTITIONS Gauge "ottla_unclaimed_partitions" []
         "Partitions that are kept on disk but are not in the cluster metadata. See docs/operate/operations.md.";
     OFFLINE_DIRECTORIES Gauge "kafka_log_logmanager_offlinelogdirectorycount" []
@@ -136,7 +140,7 @@ metrics! {
     CLEANER_TIME Gauge "kafka_log_logcleaner_max_clean_time_secs" []
         "Duration of the longest compaction in the last cleaner run, in seconds.";
     CLEANER_DELAY Gauge "kafka_log_logcleaner_max_compaction_delay_secs" []
-        "Seconds by which the most overdue log exceeds max.compaction.lag.ms.";
+        "Longest time by which a log's compaction is overdue according to max.compaction.lag.ms, in seconds.";
     CLEANER_RECOPY Gauge "kafka_log_logcleaner_cleaner_recopy_percent" []
         "Bytes written by the last compaction, as a percentage of the bytes read.";
     CLEANER_BUFFER Gauge "kafka_log_logcleaner_max_buffer_utilization_percent" []
@@ -153,7 +157,8 @@ metrics! {
     FAILED_LOGINS Counter "kafka_server_socket_server_metrics_failed_authentication_total" ["listener"]
         "Connections that failed the TLS handshake or SASL authentication.";
     CERTIFICATE_EXPIRY Gauge "ottla_certificate_expiry_timestamp_seconds" ["listener" "store"]
-        "Earliest certificate expiry in the `key` store, or latest in the `trust` store, as a Unix timestamp.";
+        "Certificate expiry, as a Unix timestamp: the earliest expiry in the keystore (`key`), or the latest expiry in \
+         the truststore (`trust`).";
     QUOTA_THROTTLE Gauge "kafka_server_quota_throttle_time" ["resource" "user" "clientId"]
         "Average throttle time of a client that exceeds its quota, in milliseconds. Labels that do not apply to the \
          quota are empty.";
@@ -170,16 +175,16 @@ metrics! {
     FETCH_SESSION_PARTITIONS Gauge "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached" []
         "Partitions in fetch sessions.";
     BROKER_STATE Gauge "kafka_server_kafkaserver_brokerstate" []
-        "0 not running, 1 starting, 2 recovery, 3 running, 7 stopping.";
+        "Broker state: 0 (not running), 1 (starting), 2 (recovery), 3 (running) or 7 (stopping).";
     GROUPS Gauge "kafka_coordinator_group_groupmetadatamanager_numgroups" [] "Groups that this broker coordinates.";
     GROUP_OFFSETS Gauge "kafka_coordinator_group_groupmetadatamanager_numoffsets" []
         "Committed offsets that this broker stores as group coordinator.";
     GROUPS_BY_STATE Gauge "kafka_server_group_coordinator_metrics_group_count" ["protocol" "state"] "Groups by state.";
     GROUP_OFFSET Gauge "kafka_consumergroup_current_offset" ["consumergroup" "topic" "partition"]
-        "Committed offset of a group; for a share group, its start offset. Reported by the group coordinator.";
+        "Committed offset of a consumer group, or start offset of a share group. Reported by the group coordinator.";
     GROUP_LAG Gauge "kafka_consumergroup_lag" ["consumergroup" "topic" "partition"]
-        "High watermark minus committed offset; for a share group, unprocessed records. Reported by the group \
-         coordinator.";
+        "High watermark minus committed offset. For a share group, the number of unprocessed records. Reported by the \
+         group coordinator.";
     GROUP_OFFSET_SUM Gauge "kafka_consumergroup_current_offset_sum" ["consumergroup" "topic"]
         "Sum of a group's offsets over the partitions of a topic. Reported by the group coordinator.";
     GROUP_LAG_SUM Gauge "kafka_consumergroup_lag_sum" ["consumergroup" "topic"]
@@ -211,28 +216,29 @@ metrics! {
     DEAD_LETTER_FAILURES Counter "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total" ["group"]
         "Failed produce requests to a share group's dead-letter topic.";
     MIRROR_LAG Gauge "ottla_mirror_lag_records" ["mirror" "topic" "partition"]
-        "Lag of a leader partition behind its source, in offsets. Absent while paused or the source is unreachable.";
+        "Lag of a mirrored partition behind its source, in offsets. Reported by the leader, except while mirroring is \
+         paused or the source is unreachable.";
     MIRROR_BEHIND Gauge "ottla_mirror_behind_seconds" ["mirror" "topic" "partition"]
-        "Time since a leader partition was last caught up with its source or, if never, since this broker began \
-         mirroring it.";
+        "Time since a mirrored partition was last caught up with its source. If it has never caught up, the time since \
+         this broker began mirroring it. Reported by the leader.";
     MIRROR_BYTES Counter "ottla_mirror_copied_bytes_total" ["mirror"] "Bytes of batches copied from the source.";
     MIRROR_PARTITIONS Gauge "ottla_mirror_partitions" ["mirror" "state"]
         "Mirrored partitions by state: MIRRORING, PAUSED, STOPPING, STOPPED or FAILED. Reported by the live broker \
          with the lowest ID.";
     MIRROR_SYNC_ERRORS Gauge "ottla_mirror_sync_errors" ["mirror" "area"]
-        "Errors in the last sync, by area: source, topics, settings, acls, quotas, groups. Reported by the live broker \
-         with the lowest ID.";
+        "Errors in a mirror's last metadata sync, by area: source, topics, settings, acls, quotas, groups. Reported by \
+         the live broker with the lowest ID.";
     MIRROR_SILENCE Gauge "ottla_mirror_source_silence_seconds" ["mirror"]
-        "Time since the source last responded to a sync; absent until its first response. Reported by the live broker \
-         with the lowest ID.";
+        "Time since the source last responded to a mirror's metadata sync. Absent until the first response. Reported \
+         by the live broker with the lowest ID.";
     MIRROR_LATE Gauge "ottla_mirror_late_records" ["mirror" "stop"]
-        "Offsets at the source beyond the cutover point, by type of cutover: `drained` or `forced`. Reported by the \
-         live broker with the lowest ID.";
+        "Number of offsets in the source cluster that are past the cutover point, by type of cutover: `drained` or \
+         `forced`. Reported by the live broker with the lowest ID.";
     TIER_COPY_BYTES Counter "kafka_server_brokertopicmetrics_remotecopybytes_total" ["topic"]
         "Bytes uploaded to tiered storage. Tiered storage metrics are present only if ottla.tier.url is set.";
     TIER_COPY_REQUESTS Counter "kafka_server_brokertopicmetrics_remotecopyrequests_total" ["topic"]
-        "Uploads to tiered storage. One object holds many partitions; see `ottla_tier_requests_total` for billed \
-         requests.";
+        "Uploads to tiered storage. One uploaded object holds data from many partitions, so use \
+         `ottla_tier_requests_total` to count billed requests.";
     TIER_COPY_ERRORS Counter "kafka_server_brokertopicmetrics_remotecopyerrors_total" ["topic"]
         "Failed uploads to tiered storage.";
     TIER_FETCH_BYTES Counter "kafka_server_brokertopicmetrics_remotefetchbytes_total" ["topic"]
@@ -246,13 +252,14 @@ metrics! {
     TIER_DELETE_ERRORS Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" ["topic"]
         "Failed requests to advance a log's start offset in tiered storage.";
     TIER_START_REQUESTS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstaterequests_total" ["topic"]
-        "Follower requests for the log state needed to start replicating where the tiered data ends.";
+        "Requests by followers for the log state that they need to start replicating from the end of the tiered data.";
     TIER_START_ERRORS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstateerrors_total" ["topic"]
-        "Failed follower requests for the log state needed to start replicating where the tiered data ends.";
+        "Failed requests by followers for the log state that they need to start replicating from the end of the tiered \
+         data.";
     TIER_LAG_BYTES Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"]
         "Bytes in leader partitions that are not yet uploaded to tiered storage.";
     TIER_LAG_SEGMENTS Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" ["topic"]
-        "Time index chunks that are not yet uploaded to tiered storage (the equivalent of Kafka's segments).";
+        "Offset ranges that are not yet uploaded to tiered storage (the equivalent of Kafka's segments).";
     TIER_DELETE_LAG Gauge "kafka_server_brokertopicmetrics_remotedeletelagbytes" []
         "Bytes in objects pending deletion. Reported by the live broker with the lowest ID.";
     TIER_DELETE_LAG_PACKS Gauge "kafka_server_brokertopicmetrics_remotedeletelagsegments" []
@@ -261,9 +268,9 @@ metrics! {
     TIER_SIZE Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" ["topic"]
         "Size of leader partitions in tiered storage, in bytes.";
     TIER_RUNS Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" ["topic"]
-        "Runs of batches that leader partitions have in tiered storage (the equivalent of Kafka's segments).";
+        "Offset ranges that leader partitions have uploaded to tiered storage (the equivalent of Kafka's segments).";
     TIER_LAG_TIME Gauge "ottla_tier_upload_lag_seconds" ["topic"]
-        "Time since the oldest record that is not yet in tiered storage became due for upload.";
+        "How long the oldest pending upload to tiered storage has been due.";
     TIER_REQUESTS Counter "ottla_tier_requests_total" ["kind"] "Requests to the bucket: put, get, delete, list.";
     TIER_FAILED Counter "ottla_tier_failed_requests_total" [] "Failed requests to the bucket.";
     TIER_OBJECTS Gauge "ottla_tier_objects" []
@@ -273,7 +280,8 @@ metrics! {
     TIER_DEAD Gauge "ottla_tier_dead_bytes" []
         "Bytes of records in the bucket that are no longer needed. Reported by the live broker with the lowest ID.";
     TIER_RESTORE_POINT_AGE Gauge "ottla_tier_restore_point_age_seconds" []
-        "Age of the last restore point. Reported by the live broker with the lowest ID, once it has written one.";
+        "Age of the last restore point. Reported by the live broker with the lowest ID, once that broker has written a \
+         restore point.";
     CLIENT_INSTANCES Gauge "kafka_server_client_metrics_instance_count" []
         "Client instances that push metrics (KIP-714).";
     CLIENT_UNKNOWN Counter "kafka_server_client_metrics_unknown_subscription_request_count_total" []
@@ -283,7 +291,7 @@ metrics! {
     CLIENT_PUSHES Counter "kafka_server_client_metrics_plugin_export_count_total" [] "Client metrics pushes received.";
     CLIENT_UNREADABLE Counter "kafka_server_client_metrics_plugin_error_count_total" []
         "Client metrics pushes that could not be decoded.";
-    CLIENT_SERIES Gauge "ottla_client_series" [] "Series pushed by clients, exported as `kafka_client_*`.";
+    CLIENT_SERIES Gauge "ottla_client_series" [] "Time series pushed by clients, exported as `kafka_client_*`.";
     CLIENT_DROPPED Counter "ottla_client_points_dropped_total" []
         "Data points pushed by clients that were dropped because a series limit was reached.";
     BROKERS Gauge "kafka_brokers" [] "Unfenced brokers. Reported by the active controller.";
@@ -294,9 +302,9 @@ metrics! {
     TOPIC_LEADER Gauge "kafka_topic_partition_leader" ["topic" "partition"]
         "Broker ID of the leader, or -1 if none. Reported by the active controller.";
     TOPIC_REPLICAS Gauge "kafka_topic_partition_replicas" ["topic" "partition"]
-        "Replicas. Reported by the active controller.";
+        "Number of replicas. Reported by the active controller.";
     TOPIC_ISR Gauge "kafka_topic_partition_in_sync_replica" ["topic" "partition"]
-        "In-sync replicas. Reported by the active controller.";
+        "Number of in-sync replicas. Reported by the active controller.";
     TOPIC_PREFERRED Gauge "kafka_topic_partition_leader_is_preferred" ["topic" "partition"]
         "1 if the preferred replica is the leader. Reported by the active controller.";
     TOPIC_UNDER_REPLICATED Gauge "kafka_topic_partition_under_replicated_partition" ["topic" "partition"]
@@ -343,7 +351,8 @@ metrics! {
     DISK_WRITTEN Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" []
         "Bytes that the process has written to disk.";
     SYNC_DURATION Histogram "ottla_disk_sync_duration_seconds" []
-        "Duration of a group commit in a data directory: the write and, unless ottla.sync.before.ack=false, the sync.";
+        "Time to write and sync one write group (appends that go to disk together). Excludes the sync if \
+         ottla.sync.before.ack=false.";
     MEMORY Gauge "process_resident_memory_bytes" [] "Resident memory of the process.";
     CPU Counter "process_cpu_seconds_total" [] "User and system CPU time of the process, in whole seconds.";
     OPEN_FILES Gauge "process_open_fds" [] "Open file descriptors.";
@@ -351,7 +360,8 @@ metrics! {
     MEMORY_LIMIT Gauge "ottla_memory_limit_bytes" []
         "Memory limit of the broker: the smallest of ottla.memory.bytes, the machine's memory and the container limit.";
     MEMORY_SHARE Gauge "ottla_memory_share_bytes" ["kind"]
-        "Share of the memory limit, by purpose. Caches can exceed their share while other memory is unused.";
+        "Portion of the memory limit allocated to each purpose. Caches can exceed their portion while other memory is \
+         unused.";
     MEMORY_USED Gauge "ottla_memory_used_bytes" ["kind"] "Memory in use for requests, responses, caches and state.";
     MEMORY_WAITING Gauge "ottla_memory_waiting_fetch_count" [] "Fetch requests waiting for response memory.";
     FULL_DIRECTORIES Gauge "ottla_full_log_directory_count" []
@@ -368,35 +378,40 @@ metrics! {
     REPAIRED_RANGES Counter "ottla_repaired_ranges_total" [] "Ranges of damaged batches that were replaced.";
     REBUILT_REPLICAS Counter "ottla_rebuilt_replicas_total" []
         "Damaged replicas that were emptied and fetched again from their leader.";
-    SCRUBBED_BYTES Counter "ottla_scrub_bytes_total" [] "Bytes that the scrubber has read.";
+    SCRUBBED_BYTES Counter "ottla_scrub_bytes_total" [] "Bytes that the scrubber has read to check for corruption.";
     SCRUB_PASSES Counter "ottla_scrub_passes_total" [] "Completed scrubber passes over all data directories.";
     PANICS Counter "ottla_panics_total" [] "Panics in any task or thread of this process.";
     DROPPED_LOG_LINES Counter "ottla_dropped_log_lines_total" []
         "Log lines dropped because standard output was blocked.";
     GROUP_COMMITS Counter "ottla_group_commits_total" []
-        "Group commits to the data directories. Each performs one sync.";
+        "Write groups (appends that go to disk together) written to the data directories. Each needs one sync.";
     ARRANGED_BYTES Counter "ottla_arranged_bytes_total" []
-        "Bytes of older batches rewritten to sort them by partition.";
+        "Bytes rewritten in the background to store each partition's batches contiguously, which speeds up reads.";
     STORAGE_APPENDED Counter "ottla_storage_appended_bytes_total" []
         "Bytes of batches appended by producers, replication and compaction.";
     STORAGE_WRITTEN Counter "ottla_storage_written_bytes_total" ["stage"]
-        "Bytes written to disk, by stage: value_log, sealed, index. Divide the sum by the appended bytes to get the \
-         write amplification.";
+        "Bytes written to disk, by stage: value_log (new writes), sealed (long-term data files) or index. Divide the \
+         sum by `ottla_storage_appended_bytes_total` to get the write amplification.";
     STORAGE_UNSEALED Gauge "ottla_storage_unsealed_bytes" []
-        "Bytes in the value log waiting to be sealed (sorted into files by partition). Grows while the disk cannot \
-         keep up.";
+        "Recently written bytes that are waiting to be sealed (moved into long-term data files, grouped by partition). \
+         Grows while the disk cannot keep up.";
     STORAGE_UNSORTED Gauge "ottla_storage_unsorted_bytes" []
-        "Bytes of batches whose sorting was postponed because the disk was busy.";
+        "Bytes of batches that are not yet grouped by partition on disk, because the disk was too busy to rewrite \
+         them.";
     STORAGE_IO_WAIT Counter "ottla_storage_io_wait_milliseconds_total" ["class"]
-        "Time that the I/O scheduler delayed other work in favor of producers, by class: consumer, reclaim, optional.";
+        "Time that the I/O scheduler delayed other work in favor of producers, by class: consumer (fetches), reclaim \
+         (freeing space, compaction, uploads) or optional (grouping data by partition, scrubbing).";
     STORAGE_DEAD Gauge "ottla_storage_dead_bytes" []
-        "Bytes of deleted batches in data files that have not been reclaimed yet.";
-    STORAGE_FILES Gauge "ottla_storage_files" [] "Data files that hold batches, excluding the value log.";
-    STORAGE_ROWS_READ Counter "ottla_storage_upkeep_rows_read_total" [] "Index rows read by storage maintenance.";
+        "Bytes of deleted batches that still occupy disk space.";
+    STORAGE_FILES Gauge "ottla_storage_files" []
+        "Long-term data files. Excludes the files that hold recent writes (the value log).";
+    STORAGE_ROWS_READ Counter "ottla_storage_upkeep_rows_read_total" []
+        "Index entries read by background storage maintenance.";
     STORAGE_UPKEEP Gauge "ottla_storage_upkeep_running" []
-        "1 while storage maintenance is sorting batches or reclaiming space.";
+        "1 while background storage maintenance is grouping batches by partition or reclaiming space.";
     STORAGE_FORMAT Gauge "ottla_storage_format" []
-        "1 while a data directory is being converted from storage format 1; otherwise 2, even for later formats.";
+        "1 while a data directory is being converted from storage format 1. Otherwise 2, which stands for format 2 or \
+         later.";
     BUILD Gauge "ottla_build_info" ["version" "commit"] "Always 1; the labels identify the build.";
     HTTP_REQUESTS Counter "ottla_http_requests_total" ["service" "status"]
         "HTTP responses sent by the schema registry (`registry`) and the REST proxy (`rest`).";
@@ -429,8 +444,8 @@ pub fn metrics_markdown() -> String {
     }
     text += "\nThe endpoint also exports the metrics that clients push (KIP-714, `kafka-client-metrics`). For example, \
              `org.apache.kafka.producer.x.total` becomes `kafka_client_producer_x_total`, with the labels `client_id`, \
-             `client_instance_id` and any that the client sends. A client's series are removed after three push \
-             intervals without a push, or after one minute if that is longer.\n";
+             `client_instance_id` and any labels that the client sends. If a client stops pushing, its series are \
+             removed after three push intervals or one minute, whichever is longer.\n";
     text
 }
 

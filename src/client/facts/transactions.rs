@@ -293,13 +293,15 @@ impl UnendedTransaction {
 
     /// How it will end, without the last full stop.
     pub fn advice(&self) -> String {
-        let restart = "Starting a producer with the same transactional.id aborts it immediately";
+        let restart = "To abort it now, start a producer with the same transactional.id";
         match (self.standing, self.timeout_ms) {
             (TransactionStanding::Hanging, _) => {
                 "No coordinator tracks it, so it stays open until it is aborted".into()
             }
-            (TransactionStanding::Unknown, _) => "A coordinator that might own it did not respond".into(),
-            _ if self.state != "Ongoing" => "It has ended and its markers are being written; check the leaders".into(),
+            (TransactionStanding::Unknown, _) => "A broker that may be its coordinator did not respond".into(),
+            _ if self.state != "Ongoing" => {
+                "It has ended and its transaction markers are being written; check the partition leaders".into()
+            }
             (_, None) => format!("It has no timeout: only its producer can end it. {restart}"),
             (_, Some(timeout_ms)) => {
                 let left = time_span(timeout_ms.saturating_sub(self.age_ms).max(1000));

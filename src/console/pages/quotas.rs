@@ -175,7 +175,8 @@ fn new_form(visit: &Visit) -> ConsolePage {
     ConsolePage::new(MenuEntry::QUOTAS, "Add quota").summary(html! { (SUMMARY) }).body(html! {
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             h2 { "Applies to" }
-            p.muted { "A user, a client ID, both, or an IP address. A default applies to each one separately." }
+            p.muted { "A user, a client ID, both, or an IP address. A default quota applies separately to each user, \
+                       client ID or IP address." }
             div.row { @for (kind, label, default) in OWNERS {
                 div.field {
                     (field(visit, kind.name(), label).text())

@@ -36,7 +36,7 @@ async fn list(visit: Visit) -> PageOutcome {
     let nothing = html! {
         p {
             "While a transaction is open, consumers with isolation.level=read_committed wait at its first offset. "
-            "This page lists open transactions and the groups they block, for " (scope) "."
+            "This page lists open transactions and the groups they block. It covers only " (scope) "."
         }
     };
     let table = Listing::new("Transactions", &found.transactions)

@@ -55,7 +55,9 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
 /// The reason not to stop this node that the ISRs do not show.
 pub(super) fn objection(services: &Services) -> Option<String> {
     let is_needed = DiskCare(&services.partitions).is_repair_source(&services.env);
-    is_needed.then(|| "another broker is repairing a replica from this node, which may have the last good copy".into())
+    is_needed.then(|| {
+        "another broker is repairing a replica with data from this node; this node may have the last good copy".into()
+    })
 }
 
 fn named<T>(all: &[T], line: impl Fn(&T) -> String) -> Vec<String> {

@@ -106,7 +106,7 @@ impl Health {
             found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
         }
         if self.services.env.memory().has_rejected_lately(self.services.env.wall_ms()) {
-            let details = "within the last minute; see this node's log for the limit".to_owned();
+            let details = "a memory limit was reached within the last minute; see this node's log".to_owned();
             found.push(HealthFinding { condition: &ottla_metrics::STATE_LIMITED, details });
         }
         found.extend(disks::findings(&self.services));

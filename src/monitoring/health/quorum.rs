@@ -85,7 +85,9 @@ impl QuorumView {
         let mut found = Vec::new();
         if me.directory.is_some() && self.own_voter(me).is_none() {
             let details = match self.state.voters.iter().find(|voter| voter.id == me.node) {
-                Some(old) => format!("{} refers to its previous disk; remove that voter and add this one", named(old)),
+                Some(old) => {
+                    format!("{} refers to its previous disk; remove that voter, then add this controller", named(old))
+                }
                 None => "it cannot vote until it is added as a voter".to_owned(),
             };
             found.push(HealthFinding { condition: &Condition::OBSERVER, details });

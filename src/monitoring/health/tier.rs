@@ -76,15 +76,22 @@ fn late_ms(interval_ms: i64, intervals: i64) -> i64 {
 fn other_owner(image: &ClusterImage, generation: i64) -> String {
     match TierStanding::of(image) {
         TierStanding::Recovered(_) | TierStanding::Rebuilding(_) => {
-            "the manifest is being read from the bucket; tiered topics reject writes until that completes".into()
+            "the manifest (the list of tiered data) is being read from the bucket; tiered topics reject writes until \
+             that completes"
+                .into()
         }
-        TierStanding::Adopted(_) => "this cluster was restored and is checking if the previous owner is running".into(),
+        TierStanding::Adopted(_) => {
+            "this cluster was restored and is checking whether the previous owner is running".into()
+        }
         _ if image.tier.owner.generation == 0 => format!(
-            "it has generation {generation}; to recover its data, run `ottla restore-cluster` on empty directories; \
-             to continue without that data, set ottla.tier.take.over={generation}"
+            "the owner has generation {generation}; to recover its data, run `ottla restore-cluster` on empty \
+             directories; to continue without that data, set ottla.tier.take.over={generation}"
         ),
         _ => {
-            format!("it has generation {generation}; if it is permanently lost, set ottla.tier.take.over={generation}")
+            format!(
+                "the owner has generation {generation}; if it is permanently lost, set \
+                 ottla.tier.take.over={generation}"
+            )
         }
     }
 }
@@ -104,7 +111,7 @@ fn failing(failures: &[(TierWork, TierFailure)], settings: &BrokerSettings, now_
         TierWork::Copy => "uploads",
         TierWork::Fetch | TierWork::Start => "reads",
         TierWork::Delete => "deletions",
-        TierWork::Keep => "restore points or deletions",
+        TierWork::Keep => "restore point uploads or object deletions",
         TierWork::Rewrite => "object rewrites",
         TierWork::Audit => "bucket checks",
     };

@@ -136,8 +136,9 @@ fn form_page(page: ConsolePage, failure: Option<PageFailure>) -> PageOutcome {
 fn without_authorizer(entry: MenuEntry) -> PageOutcome {
     let advice = html! {
         p {
-            "All clients have full access. To use ACLs and roles, list the nodes and the first administrator in "
-            code { "super.users" } ", and set this on every node:"
+            "All clients have full access. To use ACLs and roles, list the principals of the nodes and the first \
+             administrator in "
+            code { "super.users" } ", and add this setting on every node:"
         }
         (command("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"))
     };

@@ -87,7 +87,10 @@ pub(super) async fn unassignment(visit: Visit) -> PageOutcome {
     if !role.lists(member) {
         return Err(PageFailure::not_found(format!("{member} is not a member of role '{}'", role.name)));
     }
-    let effect = html! { strong { (name(member)) } " will lose the allow and deny rules below on its next request." };
+    let effect = html! {
+        strong { (name(member)) }
+        " will no longer be subject to the allow and deny rules below, starting with its next request."
+    };
     confirmation(&visit, role, "Remove member", effect)
 }
 
@@ -107,7 +110,7 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
     let role = access.role(named(&visit)?)?;
     let effect = html! {
         "The role has " (counted(role.members.len(), "member"))
-        ". Members will lose the allow and deny rules below on their next request."
+        ". The allow and deny rules below will stop applying to members on their next request."
     };
     confirmation(&visit, role, "Delete role", effect)
 }
@@ -209,7 +212,7 @@ fn new_page(visit: &Visit, access: &ClusterAccess) -> ConsolePage {
         (presets("Permissions on specific resources", false))
         (presets("Cluster-wide permissions", true))
         (field(visit, "prefix", "Prefix").placeholder("sales-")
-            .hint("Matches topics, groups and transactional IDs. Or enter exact names below (* for all).")
+            .hint("Matches topics, groups and transactional IDs. You can also enter exact names below (* for all).")
             .text())
         div.row {
             (field(visit, "topic", "Topic").text())

@@ -106,10 +106,10 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
         @if user.mechanisms.is_empty() {
             p { "This user has no SCRAM credentials to delete, and can still authenticate as before." }
         } @else {
-            p { "The SCRAM credentials will be deleted. Open connections last until they must reauthenticate." }
+            p { "The SCRAM credentials will be deleted. Connections stay open until they must reauthenticate." }
         }
         @if !bequest.is_empty() {
-            (field(&visit, "acls", &also).hint("Otherwise they apply to any user with this name.").checkbox())
+            (field(&visit, "acls", &also).hint("If kept, they apply to any user with this name.").checkbox())
         }
     };
     let (action, back) = (user_link(&visit, "delete", &user.name), user_link(&visit, "user", &user.name));
@@ -146,7 +146,7 @@ fn new_page(visit: &Visit) -> ConsolePage {
 fn password_page(visit: &Visit, user: &str) -> ConsolePage {
     let fields = html! {
         (password_fields(visit))
-        p.muted { "New connections must use the new password. The user is logged out of the console." }
+        p.muted { "New connections must use the new password. The user will be logged out of the console." }
     };
     let (action, back) = (user_link(visit, "password", user), user_link(visit, "user", user));
     let form = form_card("SCRAM credentials", &action, fields, html! { button.primary { "Save" } }, &back);

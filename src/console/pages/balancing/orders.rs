@@ -16,7 +16,8 @@ const FACTOR_LABEL: &str = "Minimum replication factor";
 pub(super) async fn preview_run(visit: Visit) -> PageOutcome {
     let planned = async { Ok(balancing::plan_run(&visit.client(), factor(&visit)?, MOVES_LISTED).await?) };
     let planned: Result<_, PageFailure> = planned.await;
-    let hint = "Adds replicas to partitions that have fewer, including internal topics. Leave empty for no change.";
+    let hint = "Adds replicas to partitions with a lower replication factor, including those of internal topics. \
+                Leave empty for no change.";
     let choice = html! {
         form.stack method="get" {
             (field(&visit, "factor", FACTOR_LABEL).hint(hint).number())
@@ -51,7 +52,8 @@ pub(super) async fn preview_drain(visit: Visit) -> PageOutcome {
     let inquiry = BalancingInquiry { drain: vec![id], moves_named: MOVES_LISTED, ..BalancingInquiry::default() };
     let report = balancing::report(&visit.client(), &inquiry).await?;
     Leavers::to_drain(&[id], &report)?;
-    let effect = "All leaders and replicas move off the broker, and it gets no new ones until the drain is cancelled.";
+    let effect = "All leaders and replicas move off the broker. It receives no new replicas until the drain is \
+                  cancelled.";
     let body = html! { (order_card(&visit, &report, ("drain", "broker"), effect)) (whole_plan(&visit, &report)) };
     ConsolePage::new(MenuEntry::BALANCING, format!("Drain broker {id}")).body(body).show()
 }

@@ -34,7 +34,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
             @if may_redrive {
                 div.row {
                     button.primary { "Preview redrive" }
-                    span.muted { "Select the errors to retry, or none to retry all. The preview sends nothing." }
+                    span.muted { "Select the errors to retry. If none are selected, all are retried. The preview sends \
+                                  nothing." }
                 }
             }
         }
@@ -103,7 +104,8 @@ fn notes(plan: &RedrivePlan, found: &LetterSurvey) -> Markup {
     html! {
         @if found.unread > 0 {
             (banner(Tone::Warn, &format!("Timed out with {} left to count", counted(found.unread, "offset")), html! {
-                p { "They will appear after you redrive the earlier records. To read all of them, use ottla redrive." }
+                p { "The remaining records will appear after you redrive the earlier records. To read the whole topic, \
+                     use ottla redrive." }
             }))
         }
         @if found.others > 0 { p.muted { "Not shown: " (counted(found.others, "record")) " with other causes." } }

@@ -48,7 +48,7 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
         (verdict(&plan, &report))
         @if unread > 0 {
             (banner(Tone::Warn, &format!("The dry run timed out with {} left", counted(unread, "offset")), html! {
-                p { "Run another redrive afterwards to cover the rest." }
+                p { "Run another redrive afterwards for the remaining records." }
             }))
         }
         (sources(&visit, &report))
@@ -216,7 +216,8 @@ fn confirmation(visit: &Visit, plan: &RedrivePlan, report: &RedriveReport) -> Ma
             (field(visit, "rate", "Rate limit").initial("100")
                 .hint("Records per second. Leave empty for no limit.").number())
             p.muted {
-                "The records stay in the dead-letter topic. Group " (name(&plan.memory)) " tracks which were sent."
+                "The records stay in the dead-letter topic. Group " (name(&plan.memory))
+                " tracks which records were sent."
             }
             div.row {
                 button.primary { "Send " (counted(report.sent(), "record")) }

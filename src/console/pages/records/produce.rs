@@ -146,7 +146,8 @@ async fn copy(visit: &Visit, partition: &str, offset: &str) -> Result<RecordDraf
         (content.value.is_some() && parse_headers(&draft.headers).ok()? == content.headers).then_some(draft)
     });
     draft.await.ok_or_else(|| {
-        let why = "The form cannot hold this record's raw bytes or nulls. Download it and use ottla produce --json";
+        let why = "This record has binary data or nulls that the form cannot show. Download the record and use ottla \
+                   produce --json";
         PageFailure::invalid(why)
     })
 }
@@ -167,8 +168,11 @@ async fn form(visit: &Visit, count: usize, draft: Option<RecordDraft>) -> Consol
     };
     let partitions = (0..count).map(|partition| (partition.to_string(), partition.to_string()));
     let partition = field(visit, "partition", "Partition");
-    let value_hint =
-        if subjects.is_empty() { "" } else { "With a schema, enter JSON. It is serialized with the latest version." };
+    let value_hint = if subjects.is_empty() {
+        ""
+    } else {
+        "If you select a schema, enter JSON. It is serialized with the latest schema version."
+    };
     let body = html! {
         section.card { form.padded.stack method="post" action=(records_link(visit, topic, &["new"])) {
             div.row {

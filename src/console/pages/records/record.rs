@@ -163,7 +163,7 @@ fn body(
             Some(Ok(original)) => {
                 @if original.0.timestamp_ms > found.0.timestamp_ms.saturating_add(60_000) {
                     (banner(Tone::Warn, "The record at the original offset is newer than this one", html! {
-                        p { "The source topic may have been recreated, so it may be a different record." }
+                        p { "The source topic may have been recreated, so the record shown may not be the original." }
                     }))
                 }
                 div.columns { div.stack { (own) } div.stack { (parts(visit, &original, "Original ", worker)) } }

@@ -197,7 +197,7 @@ fn difference_link(visit: &Visit, subject: &str, from: i32, to: i32) -> Link {
 
 fn no_subjects(has_registry: bool) -> Markup {
     let next = html! {
-        @if has_registry { p { "Only subjects of topics you can describe are shown." } }
+        @if has_registry { p { "Subjects are shown only for topics you can describe." } }
         p {
             "Every node includes a Confluent-compatible schema registry. To enable it, add the setting below "
             "to each node, and point your serializers' " code { "schema.registry.url" } " at that address."

@@ -72,8 +72,9 @@ pub(super) async fn delete_topic(visit: Visit) -> PageOutcome {
 
 /// The fields or their preview, never both: the button would not delete what was typed after the preview.
 async fn records_page(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
-    let page = action_page(visit, &topic.name, "Delete records")
-        .summary(html! { "Records are deleted from the start of a partition. The rest keep their offsets." });
+    let page = action_page(visit, &topic.name, "Delete records").summary(
+        html! { "Records are deleted from the start of a partition. The remaining records keep their offsets." },
+    );
     let form = html! {
         section.card { div.padded { form.stack action=(visit.link(&["topics", &topic.name, "delete-records"])) {
             div.row {

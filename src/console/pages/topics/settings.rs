@@ -133,7 +133,7 @@ fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
         .or_else(html! { p.muted.padded { "Not set. The default applies." } });
     let body = html! {
         @if key.starts_with("retention.") || key == "cleanup.policy" {
-            (banner(Tone::Warn, "Records that the new value does not retain will be deleted within minutes", html! {}))
+            (banner(Tone::Warn, "Records outside the new retention policy will be deleted within minutes", html! {}))
         }
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             (field(visit, "value", "Value").initial(current).hint(&hint).text())
