@@ -181,7 +181,8 @@ fn rejection(ctx: &Context, kind: &str, (used, limit): (usize, usize)) -> ApiErr
     let (used, limit) = (byte_size(used as u64), byte_size(limit as u64));
     let reason = format!(
         "This broker has no memory left for new {kind} from {}: {used} of {limit} is in use, and the last 20% is \
-         reserved for principals with low usage. Raise ottla.memory.bytes, or delete unused ones or let them expire.",
+         reserved for principals with low usage. Raise ottla.memory.bytes, delete unused {kind}, or wait for them to \
+         expire.",
         ctx.principal
     );
     if ctx.services.env.memory().should_log_rejection(ctx.services.env.wall_ms()) {

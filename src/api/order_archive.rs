@@ -132,7 +132,9 @@ async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Resul
     visit_archive(services, ids, &mut visit).await?;
     let newest = ottla_metadata::orders::newest_archived(&image.orders, topic);
     if newest > after && !orders.iter().any(|order| order.id == newest) {
-        let why = format!("job {newest} is missing; replicas that have not applied it will not serve records");
+        let why = format!(
+            "job {newest} is missing from the archive; replicas that have not applied it will not serve records"
+        );
         return Err(ApiError::new(ErrorCode::KafkaStorageError, why));
     }
     ArchivedOrders::provide(&services.partitions, (topic, after), orders);

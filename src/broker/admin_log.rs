@@ -140,7 +140,10 @@ impl<T> Drop for AdminChange<T> {
                 rest.await;
                 drop(place);
             })),
-            Err(_) => tracing::warn!("an administrative change may not be logged: too many clients have timed out"),
+            Err(_) => tracing::warn!(
+                "an administrative change may be missing from this log: too many admin clients timed out before their \
+                 changes completed"
+            ),
         }
     }
 }

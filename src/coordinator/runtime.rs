@@ -310,7 +310,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         if loses_journal(code) {
             return Err(code);
         }
-        tracing::debug!(shard = %self.context.name, %code, "append rejected");
+        tracing::debug!(shard = %self.context.name, %code, "coordinator write rejected");
         // Nothing was appended, so the refusal waits for no commit.
         if let Some(reply) = self.replies.remove(&id) {
             drop(reply.send(Err(S::client_code(code))));
@@ -341,7 +341,10 @@ impl<'a, S: Shard> ServingShard<'a, S> {
         let decision = self.context.in_context(|context| self.shard.expire(context, &timer));
         match self.carry_out(decision) {
             Err(code) if !loses_journal(code) => {
-                tracing::warn!(shard = %self.context.name, ?timer, %code, "append for a timer rejected, retrying");
+                tracing::warn!(
+                    shard = %self.context.name, ?timer, %code,
+                    "coordinator write after a timeout was rejected, retrying"
+                );
                 self.timers.set(timer, now + TIMER_RETRY_PAUSE);
                 Ok(())
             }

@@ -168,7 +168,7 @@ impl TierManifest {
 
     fn forget_pack(&mut self, id: PackId) -> Result<(), String> {
         match self.packs.remove(&id) {
-            Some(pack) if pack.live_bytes > 0 => return Err(format!("pack {id} still has runs")),
+            Some(pack) if pack.live_bytes > 0 => return Err(format!("data object {id} is still in use")),
             Some(pack) => self.stored_bytes -= u64::from(pack.bytes),
             None => {}
         }
@@ -177,10 +177,10 @@ impl TierManifest {
 
     fn append(&mut self, id: RemoteId, runs: &[Run]) -> Result<(), String> {
         runs.iter().try_for_each(|run| self.count_live(run))?;
-        let log = self.logs.get_mut(&id).ok_or("cannot append runs: the log is not open")?;
+        let log = self.logs.get_mut(&id).ok_or("cannot append offset ranges: the log is not open")?;
         for run in runs {
             if (run.from != log.end || run.to <= run.from) && !sabotage::on(sabotage::TierRunOverlaps) {
-                return Err(format!("run {}..{} does not follow offset {}", run.from, run.to, log.end));
+                return Err(format!("offset range {}..{} does not follow offset {}", run.from, run.to, log.end));
             }
             (log.end, log.bytes) = (run.to, log.bytes + u64::from(run.bytes));
         }
@@ -201,10 +201,10 @@ impl TierManifest {
     }
 
     fn replace(&mut self, id: RemoteId, run: &Run) -> Result<(), String> {
-        let log = self.logs.get(&id).ok_or("cannot replace a run: the log is not open")?;
+        let log = self.logs.get(&id).ok_or("cannot replace an offset range: the log is not open")?;
         let old = log.runs.get(log.index_of(run.from)..log.index_of(run.to)).unwrap_or_default();
         if !replaces_exactly(old, run, log.start) {
-            return Err(format!("no runs cover exactly {}..{}", run.from, run.to));
+            return Err(format!("no stored offset ranges cover exactly {}..{}", run.from, run.to));
         }
         let replaced = log.index_of(run.from)..log.index_of(run.to);
         self.count_live(run)?;
@@ -241,9 +241,11 @@ impl TierManifest {
 
     fn count_live(&mut self, run: &Run) -> Result<(), String> {
         let pack = self.packs.get_mut(&run.pack).filter(|pack| pack.state == PackState::Committed);
-        let pack = pack.ok_or_else(|| format!("a run refers to uncommitted pack {}", run.pack))?;
+        let pack = pack.ok_or_else(|| {
+            format!("an offset range refers to data object {}, whose upload has not completed", run.pack)
+        })?;
         let live_bytes = pack.live_bytes.checked_add(run.length).filter(|_| run.length > 0);
-        pack.live_bytes = live_bytes.ok_or("invalid run length")?;
+        pack.live_bytes = live_bytes.ok_or("an offset range has an invalid length")?;
         self.live_bytes += u64::from(run.length);
         Ok(())
     }
@@ -282,7 +284,7 @@ impl TierManifest {
             }
             IndexRecord::Span { id, start, span } => self.set_span(*id, *start, span.clone())?,
             IndexRecord::PackSearched { id, order } => {
-                self.packs.get_mut(id).ok_or_else(|| format!("pack {id} does not exist"))?.order = *order;
+                self.packs.get_mut(id).ok_or_else(|| format!("data object {id} does not exist"))?.order = *order;
             }
         }
         Ok(())

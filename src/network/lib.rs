@@ -349,7 +349,7 @@ impl Acceptor {
             let listener = &*self.bound.name;
             tracing::info!(
                 listener, %peer, limit,
-                "connection rejected: address already has the configured maximum of connections"
+                "connection rejected: address already has the configured maximum number of connections"
             );
             let reason = || format!("Address {address} reached the max.connections.per.ip limit of {limit}");
             self.shared.refusals.note_connection(address, "TOO_MANY_CONNECTIONS", reason);

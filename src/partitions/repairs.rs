@@ -204,7 +204,7 @@ impl Repairs {
         if let Some(SkipOrder { is_forced, outcome }) = skip {
             let skipped = match &failure {
                 Some(failure) if failure.may_have_copy && !is_forced => Err(format!(
-                    "a replica may still have these records ({}). Make it available, or use --force",
+                    "a replica may still have these records ({}). Bring that replica online, or use --force",
                     failure.reason
                 )),
                 _ => Box::pin(skip_all(&mut job, (&self.brokers(partition.id()), others))).await,

@@ -212,7 +212,7 @@ impl StallWatch {
 async fn resign_all(metadata: Metadata, ids: Vec<TopicIdPartition>) {
     for ids in ids.chunks(RESIGNATIONS_MAX) {
         if let Err(refused) = resign(&metadata, ids.to_vec(), Resignation::FromIsr).await {
-            return tracing::debug!(%refused, count = ids.len(), "cannot leave the ISR of stalled replicas, retrying");
+            return tracing::debug!(%refused, count = ids.len(), "cannot remove stalled replicas from ISR, retrying");
         }
     }
 }

@@ -47,7 +47,7 @@ impl TopicKeys {
             if generation.is_some() && held.is_none() && self.partitions.key_ring().is_none() {
                 tracing::error!(
                     topic = %topic.name,
-                    "topic is encrypted but ottla.encryption.root.key is not set on this broker, rejecting its records"
+                    "topic is encrypted but ottla.encryption.root.key is not set on this broker, rejecting writes"
                 );
             }
             if generation == held {

@@ -96,7 +96,10 @@ impl LoginConnection<'_> {
         let answer = self.call(HANDSHAKE_VERSION, &request).await?;
         if answer.error_code != 0 {
             let offered: Vec<&str> = answer.mechanisms.iter().map(|name| name.as_str()).collect();
-            return Err(refused(format!("the server has not enabled {mechanism}; enabled: {}", offered.join(", "))));
+            return Err(refused(format!(
+                "the server has not enabled {mechanism}; enabled mechanisms: {}",
+                offered.join(", ")
+            )));
         }
         Ok(())
     }

@@ -70,7 +70,7 @@ pub(crate) fn still_referred_to(subject: &str, version: i32) -> WebError {
 }
 
 pub(crate) fn invalid_subject(subject: &str, why: &str) -> WebError {
-    WebError::new(42208, format!("The specified subject '{}' is not a valid: {why}.", shortened(subject)))
+    WebError::new(42208, format!("The specified subject '{}' is not valid: {why}.", shortened(subject)))
 }
 
 pub(crate) fn too_large(why: impl Display) -> WebError {
@@ -84,7 +84,7 @@ pub(crate) fn timed_out(why: impl Display) -> WebError {
 pub(crate) fn no_leader(topic: &str, why: impl Display) -> WebError {
     WebError::new(
         50004,
-        format!("This node cannot catch up on {topic}-0 (requires a leader and min.insync.replicas): {why}"),
+        format!("This node cannot catch up on {topic}-0, which must have a leader and meet min.insync.replicas: {why}"),
     )
 }
 

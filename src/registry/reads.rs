@@ -229,7 +229,13 @@ pub(crate) fn readable<'a>(
     let found = [first].into_iter().chain(holders).find(|one| rights.allow(Operation::Read, &one.subject));
     found.ok_or_else(|| {
         rights.audit_hidden(Operation::Read, &first.subject);
-        WebError::new(40301, format!("Access to schema {id} denied: requires Read on the topic of one of its subjects"))
+        WebError::new(
+            40301,
+            format!(
+                "Access to schema {id} denied: requires Read permission on the topic of a subject that uses this \
+                 schema"
+            ),
+        )
     })
 }
 

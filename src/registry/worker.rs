@@ -200,8 +200,8 @@ impl SchemaWorker {
     }
 
     fn check_steps(&self) -> Result<(), WebError> {
-        let why =
-            "the versions or records in this request need more than ten times ottla.registry.work.steps.max in total";
+        let why = "processing all versions or records in this request takes more than ten times \
+             ottla.registry.work.steps.max steps";
         if self.steps / BUDGETS_MAX > self.steps_max { Err(errors::invalid_schema(why)) } else { Ok(()) }
     }
 }

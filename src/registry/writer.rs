@@ -260,8 +260,10 @@ impl WriteRounds {
         // To ask for a coordinator would create the topic of the offsets.
         let has_groups = self.follower.image().topics.by_name(internal_topics::CONSUMER_OFFSETS).is_some();
         if has_groups && self.client.has_members(group).await? {
-            let why =
-                format!("Another schema registry owns {topic} (group {group} has members). Write to it, or stop it");
+            let why = format!(
+                "Another schema registry owns {topic} (group {group} has members). Send writes to that registry, or \
+                 stop it"
+            );
             return Ok(Some(errors::not_permitted(why)));
         }
         if on.topic.is_none() {

@@ -141,7 +141,13 @@ impl RestInstances {
         }
         let slot = self.slots.try_take(&key.principal, 1).ok_or_else(|| {
             let why = format!("This node allows {most} consumer instances (ottla.rest.consumer.instances.max)");
-            WebError::new(42901, format!("{why}, and one principal can use at most 80% of those not used by others."))
+            WebError::new(
+                42901,
+                format!(
+                    "{why}, and one principal can use at most 80% of the instances that other principals are not \
+                     using."
+                ),
+            )
         })?;
         let (consumer, used_at) = (Arc::new(consumer.into()), Mutex::new(self.env.now()));
         let instance = RestInstance {
@@ -221,7 +227,11 @@ async fn sweep(env: Env, table: Arc<Mutex<InstanceTable>>, timeout: Duration) {
             let timeout = if logged_out.contains(key) { timeout.min(LOGIN_GRACE) } else { timeout };
             let is_idle = idle_for(instance) >= timeout && instance.consumer.try_lock().is_ok();
             if is_idle {
-                tracing::info!("REST consumer {:?} in group {:?} expired after {timeout:?} idle", key.name, key.group);
+                tracing::info!(
+                    "REST consumer {:?} in group {:?} expired after being idle for {timeout:?}",
+                    key.name,
+                    key.group
+                );
                 env.spawn(Arc::clone(instance).end());
             }
             !is_idle

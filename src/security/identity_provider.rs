@@ -137,9 +137,9 @@ fn unsigned_token_rules(settings: &BrokerSettings, entry: &LoginEntry) -> Result
     let is_named = is_class(&settings.sasl_server_callback_handler_class, "UnsecuredValidatorCallbackHandler");
     if !is_named && !entry.options.keys().any(|option| option.starts_with("unsecured")) {
         return Err(format!(
-            "OAUTHBEARER without sasl.server.callback.handler.class trusts any unsigned token. For production, set it \
-             to org.apache.kafka.common.security.oauthbearer.{VALIDATOR}; for testing, opt in with a JAAS option such \
-             as unsecuredLoginStringClaim_sub"
+            "OAUTHBEARER without sasl.server.callback.handler.class trusts any unsigned token. For production, set the \
+             handler class to org.apache.kafka.common.security.oauthbearer.{VALIDATOR}; for testing, opt in with a \
+             JAAS option such as unsecuredLoginStringClaim_sub"
         ));
     }
     let option = |name: &str, default: &'static str| {

@@ -210,7 +210,8 @@ impl SecuritySettings {
         for OutgoingSecurity { listener, tls, credentials, .. } in [&self.to_brokers, &self.to_controllers] {
             if let Some(Credentials::Missing(why)) = credentials.load().as_deref() {
                 warnings.push(format!(
-                    "{why}. As a result, no other node can join this one, and it cannot write dead-letter records"
+                    "{why}. As a result, no other node can join this node, and this node cannot write dead-letter \
+                     records"
                 ));
             }
             let own = self.listeners.get(listener).and_then(|listener| listener.tls.as_ref());

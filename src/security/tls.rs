@@ -93,7 +93,10 @@ impl TlsMaterial {
         }
         versions.retain(|version| provider.cipher_suites.iter().any(|suite| suite.version() == *version));
         match versions.is_empty() {
-            true => Err("ssl.cipher.suites has no supported cipher suite for ssl.enabled.protocols".into()),
+            true => {
+                Err("ssl.cipher.suites has no supported cipher suite for the TLS versions in ssl.enabled.protocols"
+                    .into())
+            }
             false => Ok(versions),
         }
     }

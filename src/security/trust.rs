@@ -242,7 +242,7 @@ pub fn first_warning(der: &[u8], now_ms: i64) -> Option<String> {
     let is_root = is_same(certificate.subject_name(), certificate.issuer_name())
         && parsed(der).ok()?.basic_constraints().is_ok_and(|found| found.is_some_and(|found| found.value.ca));
     let faults = [
-        (!is_root && digest_strength(&certificate) != Strength::Good, "is signed with SHA-1 or weaker"),
+        (!is_root && digest_strength(&certificate) != Strength::Good, "is signed with SHA-1 or a weaker algorithm"),
         (key_strength(&certificate) != Strength::Good, "has a weak key, such as RSA 1024"),
         (certificate.not_after() < Asn1Time::from_unix(now_ms / 1000).ok()?, "has expired"),
     ];

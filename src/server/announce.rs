@@ -43,7 +43,7 @@ pub(super) fn announce(server: &Server, warnings: &[String], data: &[PathBuf], c
     match server.metrics_address {
         Some(address) => {
             tracing::info!(
-                "metrics on http://{address}/metrics, health checks on /health/live, ready, caught-up, may-stop"
+                "metrics on http://{address}/metrics, health checks on /health/{{live,ready,caught-up,may-stop}}"
             )
         }
         None => tracing::info!("metrics are disabled (ottla.metrics.listener)"),

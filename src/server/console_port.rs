@@ -93,9 +93,11 @@ fn check_open(config: &Config, host: &str, bound: SocketAddr) -> Result<(), Stri
     let lends = |name: &str| named.is_empty() || named.iter().any(|one| one.to_uppercase() == name);
     let is_as_open = config.listeners().iter().any(|one| !one.controller && lends(&one.name) && covers(&one.host));
     if !is_as_open && !config.broker().ottla_console_anonymous_enable {
-        return Err("the console would allow anonymous access on an address where no Kafka listener does. Enable \
-             authentication on the listeners, use 127.0.0.1, or set ottla.console.anonymous.enable=true"
-            .into());
+        return Err(
+            "the console would allow anonymous access on an address where no Kafka listener allows anonymous access. \
+             Enable authentication on the listeners, use 127.0.0.1, or set ottla.console.anonymous.enable=true"
+                .into(),
+        );
     }
     tracing::warn!("the console has no authentication: anyone who can reach {bound} acts as User:ANONYMOUS");
     Ok(())

@@ -213,15 +213,15 @@ fn metadata_home(
         if let Some(file) = &survey.of_kafka {
             return Err(format!(
                 "log.dirs: {path} contains Apache Kafka data ({}). Nothing was changed. Use a separate directory for \
-                 Ottla and copy the data into it: with `ottla import {path} --data-dir DIR` if Kafka is stopped, or \
-                 with `ottla cluster-mirrors` if it is running.",
+                 Ottla. To copy the data, use `ottla import {path} --data-dir DIR` if Kafka is stopped, or `ottla \
+                 cluster-mirrors` if Kafka is running.",
                 file.display()
             ));
         }
         if paths[*index].join(UNFINISHED_IMPORT).exists() {
             return Err(format!(
                 "log.dirs: {path} contains an unfinished import. Nothing was changed. Wait for `ottla import` or \
-                 `ottla restore-cluster` to finish, or run it again."
+                 `ottla restore-cluster` to finish, or run the command again."
             ));
         }
     }
@@ -283,7 +283,10 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
     env.thread("ottla-open", move || {
         let store = RocksMetaStore::open(&path).or_else(|failure| match unclean {
             true => {
-                tracing::error!(%failure, "the metadata is damaged, starting with the readable part");
+                tracing::error!(
+                    %failure,
+                    "the metadata is damaged; the node will start with the part that is readable"
+                );
                 RocksMetaStore::open_unchecked(&path)
             }
             false => Err(failure),
@@ -291,8 +294,9 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
         let store = store.map_err(|failure| {
             format!(
                 "cannot read this node's metadata: {}: {failure}. Starting without it would lose topics, settings and \
-                 quorum votes. Nothing was changed. Restore the file from a copy, restore a backup (ottla restore), \
-                 or, if other controllers have all the metadata, empty and format the directory. {UNCLEAN_START}",
+                 quorum votes. Nothing was changed. Restore the file from a copy, or restore a backup (ottla restore). \
+                 If other controllers have all the metadata, you can instead empty and format the directory. \
+                 {UNCLEAN_START}",
                 path.display()
             )
         });

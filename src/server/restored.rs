@@ -6,8 +6,8 @@ use ottla_metadata::{Metadata, QuorumSettings};
 use ottla_partitions::Partitions;
 use ottla_storage::dirs::is_unrecovered_copy;
 
-const ADVICE: &str = "To serve the copy without its cluster, run `ottla recover --alone` first. To restore a whole \
-                      cluster, run `ottla recover` on one node and `ottla recover --rejoin` on the others";
+const ADVICE: &str = "To run this copy without the rest of its cluster, run `ottla recover --alone` first. To restore \
+                      a whole cluster, run `ottla recover` on one node and `ottla recover --rejoin` on the others";
 
 /// True for a restored node that is the only voter, and therefore starts without `ottla recover`.
 pub(super) fn is_single_node_copy(partitions: &Partitions, metadata: &Metadata) -> bool {
@@ -28,6 +28,9 @@ pub(super) fn check(partitions: &Partitions, metadata: &Metadata, quorum: &Quoru
     if has_moved && quorum.voters.len() <= 1 {
         return Err(format!("log.dirs: {path} is a restored copy of one voter in a multi-voter quorum. {ADVICE}"));
     }
-    tracing::warn!(%path, "this directory is a restored copy of one node, waiting for its cluster. {ADVICE}");
+    tracing::warn!(
+        %path,
+        "this directory is a restored copy of one node, so the node is waiting for the rest of its cluster. {ADVICE}"
+    );
     Ok(())
 }

@@ -17,10 +17,10 @@ pub(super) fn check(config: &Config, image: &ClusterImage) -> Result<(), String>
     };
     Err(format!(
         "ottla.tier.url is not set, but tiered storage holds records of {}{others}. Nothing was changed. Restore the \
-         previous value. To stop using tiered storage after that, set ottla.tier.fetch.back=true on each such topic, \
-         and later remote.storage.enable=false. If the bucket is permanently lost, start with \
-         ottla.unclean.start.enable=true and set remote.storage.enable=false,remote.log.delete.on.disable=true on \
-         those topics",
+         setting. If you then want to stop using tiered storage, set ottla.tier.fetch.back=true on each tiered topic, \
+         and set remote.storage.enable=false once its records are back on the brokers. If the bucket is permanently \
+         lost, start with ottla.unclean.start.enable=true and set \
+         remote.storage.enable=false,remote.log.delete.on.disable=true on those topics",
         first.name
     ))
 }

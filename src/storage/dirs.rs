@@ -354,7 +354,9 @@ impl DataDir {
     pub fn open(env: &Env, locked: &LockedDir, options: &DirOptions) -> Result<DataDir, String> {
         if IndexLoss::read(&locked.path).is_ok_and(|loss| loss.is_some()) {
             let shown = locked.path.display();
-            return Err(format!("log.dirs: the index of {shown} is being rebuilt. Start the broker to finish that"));
+            return Err(format!(
+                "log.dirs: the index of {shown} is being rebuilt. Start the broker to finish the rebuild"
+            ));
         }
         DataDir::open_unchecked(env, locked, options)
     }
@@ -397,7 +399,7 @@ impl DataDir {
         let (stored_version, next_number) = match row.as_deref() {
             None => (FORMAT_VERSION, 1),
             Some(&[high, low, a, b, c, d, ..]) => (u16::from_be_bytes([high, low]), u32::from_be_bytes([a, b, c, d])),
-            Some(_) => return Err(format!("log.dirs: {}: malformed format row", path.display())),
+            Some(_) => return Err(format!("log.dirs: {}: the stored format version is malformed", path.display())),
         };
         let [_, newest] = FORMAT_VERSIONS_PACKED;
         if stored_version > newest {
@@ -494,7 +496,7 @@ impl DataDir {
             return Ok(None);
         }
         let row = self.home.engine.value(Family::State, &keys::broker_epoch())?;
-        let malformed = || StorageFailure("malformed broker epoch row".into());
+        let malformed = || StorageFailure("the stored broker epoch is malformed".into());
         row.map(|row| LastRegistration::decode(&row).ok_or_else(malformed)).transpose()
     }
 
@@ -662,7 +664,9 @@ impl DataDir {
     ) -> Result<PartitionLog, StorageFailure> {
         let mut next = self.next_number.lock();
         let number = *next;
-        *next = number.checked_add(1).ok_or_else(|| StorageFailure("log numbers are exhausted".into()))?;
+        *next = number
+            .checked_add(1)
+            .ok_or_else(|| StorageFailure("the data directory has run out of IDs for partition logs".into()))?;
         let mut write = format_row(self.version.load(Ordering::Relaxed), *next);
         let log = create(self.home.clone(), number, &mut write);
         // Submitted under the lock: the row with the larger number must be the later write.

@@ -417,10 +417,10 @@ const ROW_ENDED_BYTES: usize = 16;
 const NO_OFFSET: Offset = -1;
 
 fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
-    let cut = |_: TryGetError| "the row is truncated".to_owned();
+    let cut = |_: TryGetError| "the entry is truncated".to_owned();
     let version = row.try_get_u8().map_err(cut)?;
     if !(ROW_VERSION_OLDEST..=ROW_VERSION_ENDED).contains(&version) {
-        return Err(format!("unknown row version {version}"));
+        return Err(format!("unknown entry version {version}"));
     }
     let id = row.try_get_i64().map_err(cut)?;
     let mut producer = Producer::new(row.try_get_i16().map_err(cut)?);
@@ -433,7 +433,7 @@ fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
     producer.txn_first_offset = (first_offset >= 0).then_some(first_offset);
     let count = row.try_get_u8().map_err(cut)?;
     if usize::from(count) > BATCHES_KEPT {
-        return Err(format!("{count} batches in one row"));
+        return Err(format!("{count} batches in one entry"));
     }
     for _ in 0..count {
         producer.batches.push_back(PastBatch {
@@ -447,7 +447,7 @@ fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
         let (first_offset, marker_offset) = (row.try_get_i64().map_err(cut)?, row.try_get_i64().map_err(cut)?);
         producer.ended = Some(EndedTransaction { first_offset, marker_offset });
     }
-    if row.has_remaining() { Err("the row has trailing bytes".into()) } else { Ok((id, producer)) }
+    if row.has_remaining() { Err("the entry has trailing bytes".into()) } else { Ok((id, producer)) }
 }
 
 #[cfg(test)]

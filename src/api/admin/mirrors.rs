@@ -15,7 +15,9 @@ pub(super) async fn order(ctx: &Context, order: MirrorOrder) -> Result<Vec<Strin
         MirrorAction::Create(_) => "created".to_owned(),
         MirrorAction::Alter(_) => "altered".to_owned(),
         MirrorAction::Delete => "deleted".to_owned(),
-        MirrorAction::DropDiverged(topics) => format!("drops diverged records from {} topics", topics.len()),
+        MirrorAction::DropDiverged(topics) => {
+            format!("was instructed to drop diverged records from {} topics", topics.len())
+        }
         other => format!("received command {other:?}"),
     };
     let (mirror, taken) = (order.mirror.clone(), (desk(ctx, Operation::Alter)?.order)(order));

@@ -36,7 +36,7 @@ pub(super) async fn give(ctx: &Context, order: GiveOrder) -> Result<u32, ApiErro
     let hashes: Option<Vec<u128>> = hashes.iter().map(|hash| from_hex(hash)).collect();
     let (salt, hashes) = from_hex(&salt).zip(hashes).ok_or_else(|| invalid("the salt or a hash is malformed"))?;
     if hashes.is_empty() == erases || hashes.len() > ORDER_KEYS_MAX {
-        return Err(invalid(format!("an erasure requires 1 to {ORDER_KEYS_MAX} keys; other jobs accept none")));
+        return Err(invalid(format!("an erasure requires 1 to {ORDER_KEYS_MAX} keys; other jobs do not accept keys")));
     }
     // An older leader would not report its log end, and the request would never reach the controller.
     check_features(&ctx.services.metadata, [&ERASURE])?;

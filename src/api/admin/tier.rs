@@ -73,7 +73,8 @@ fn check_rebuild_fits(image: &ClusterImage, memory_bytes: usize) -> Result<(), A
 }
 
 fn rebuild_obstacle(runs: u64, memory_bytes: u64) -> Option<String> {
-    let (needed, listed) = (2 * REBUILT_RUN_BYTES * runs, format!("the tier indexes list {} runs", grouped(runs)));
+    let (needed, listed) =
+        (2 * REBUILT_RUN_BYTES * runs, format!("the tiered storage indexes list {} offset ranges", grouped(runs)));
     if runs > REBUILT_RUNS_MAX {
         let most = grouped(REBUILT_RUNS_MAX);
         return Some(format!(
@@ -81,7 +82,7 @@ fn rebuild_obstacle(runs: u64, memory_bytes: u64) -> Option<String> {
         ));
     }
     (needed > memory_bytes).then(|| {
-        format!("{listed}. To rebuild them, raise ottla.memory.bytes to {} on every broker", byte_size(needed))
+        format!("{listed}. To rebuild the manifest, raise ottla.memory.bytes to {} on every broker", byte_size(needed))
     })
 }
 

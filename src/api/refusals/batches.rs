@@ -125,7 +125,7 @@ fn out_of_turn(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &
         return format!("Producer {id} sent epoch {epoch} to {name}{newer}. {why}").into();
     }
     let expected = known.map(|known| if known.epoch == epoch { known.last_sequence.wrapping_add(1).max(0) } else { 0 });
-    let expected = expected.map_or("a different one".into(), |expected| expected.to_string());
+    let expected = expected.map_or("a different number".into(), |expected| expected.to_string());
     format!(
         "Producer {id} sent sequence number {base_sequence} to {name}, which expected {expected}: an earlier batch was \
          rejected or lost"

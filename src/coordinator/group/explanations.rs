@@ -8,9 +8,9 @@ use ottla_base::phrases::{printable, time_span};
 
 const POLL_MORE_OFTEN: &str = "Call poll() more often: process fewer records per call (max.poll.records in Java), move \
                                slow work to another thread, or raise max.poll.interval.ms.";
-const POLL_OR_UNSUBSCRIBE: &str = "Search the consumer's log for \"max.poll.interval.ms\", because the broker cannot \
-                                   distinguish this from unsubscribe(). If you find it, process fewer records per \
-                                   poll() call or raise the setting.";
+const POLL_OR_UNSUBSCRIBE: &str = "The broker cannot distinguish a poll timeout from unsubscribe(). Search the \
+                                   consumer's log for \"max.poll.interval.ms\". If you find it, process fewer records \
+                                   per poll() call or raise the setting.";
 
 impl RebalanceTrigger {
     /// The cause as a word for programs and for the log.
@@ -108,8 +108,8 @@ impl RebalanceTrigger {
                  consumer releases its partitions immediately."
             }
             RebalanceCause::SlowToRejoin | RebalanceCause::SlowToSync | RebalanceCause::SlowToRevoke => {
-                "A consumer does this inside poll() and must finish within max.poll.interval.ms. Call poll() more \
-                 often, and keep rebalance listener callbacks short."
+                "A consumer takes part in a rebalance inside poll() and must finish within max.poll.interval.ms. Call \
+                 poll() more often, and keep rebalance listener callbacks short."
             }
             RebalanceCause::StaticReplaced => {
                 "This is normal when a static member restarts. If two processes use the same group.instance.id, they \
@@ -127,7 +127,7 @@ impl RebalanceTrigger {
     fn evidence(&self) -> &'static str {
         match self.cause {
             RebalanceCause::SessionExpired if !self.lived_on => {
-                "its heartbeats stopped that long after it last made progress, and its session expired"
+                "it made no progress for that long, then stopped heartbeating, and its session expired"
             }
             RebalanceCause::SessionExpired | RebalanceCause::StaticReplaced | RebalanceCause::Fenced => {
                 "it committed no new offsets for about that long, stopped heartbeating, and rejoined without a restart"

@@ -172,7 +172,7 @@ fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<Cluster
     }
     let place = after.map(|it| it.place).filter(|place| Some(*place) != before.map(|it| it.place));
     if written.iter().chain(place.iter().map(|it| &it.pack)).any(|id| state(id) != Some(PackState::Begun)) {
-        return Err(format!("a pack for index {number} was abandoned"));
+        return Err(format!("an upload for index {number} was abandoned"));
     }
     let mut records = Vec::from_iter(place.map(|place| {
         let (order, bytes) = (image.orders.latest(), place.length);
@@ -217,7 +217,7 @@ fn changed_span(
     if let Some(added) = change.added.filter(|added| log.start < added.to && added.to <= log.end) {
         let is_taken = log.runs[..log.index_of(added.to)].iter().all(|run| taken.contains(&run.pack));
         if !is_taken || current.is_some() != change.had_span {
-            return Err("runs changed while they were being indexed".into());
+            return Err("tiered offset ranges changed while they were being indexed".into());
         }
         span = Some(match span {
             Some(span) => span.joined(&added),

@@ -231,7 +231,10 @@ impl MirrorRound<'_> {
             ends.resize(source.epochs.len(), (0, -1));
             let request = OrderRequest::Give(NewOrder { action: OrderAction::Erase, salt, topic, hashes, ends });
             if let Err(why) = (ChangeOrders { request, now_ms }).decide(self.round) {
-                tracing::error!(topic = source.name, order = order.id, %why, "rerun this erasure on the new copy");
+                tracing::error!(
+                    topic = source.name, order = order.id, %why,
+                    "cannot apply an earlier erasure to the new copy of the topic; run the erasure again"
+                );
             }
         }
     }

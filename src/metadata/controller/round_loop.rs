@@ -152,7 +152,11 @@ impl Controller {
             Proposed::Applied { .. } => Ok(()),
             Proposed::Stale | Proposed::NotLeader => Err(not_controller()),
             Proposed::Unknown(reason) => {
-                tracing::warn!(reason, "could not confirm a metadata commit, failing its requests with a timeout");
+                tracing::warn!(
+                    reason,
+                    "could not confirm that a metadata change was committed, failing the affected requests with a \
+                     timeout"
+                );
                 Err(ApiError::new(ErrorCode::RequestTimedOut, "The request timed out."))
             }
         }
@@ -200,7 +204,10 @@ impl Claimant {
                 tracing::info!(epoch, node = %self.identity.node, "this node is the active controller");
                 return Some(epoch);
             }
-            Proposed::Stale => tracing::debug!(epoch, "controller claim was based on stale metadata, retrying"),
+            Proposed::Stale => tracing::debug!(
+                epoch,
+                "could not become the active controller because the metadata was stale, retrying"
+            ),
             Proposed::NotLeader => self.env.sleep(CLAIM_RETRY).await,
             Proposed::Unknown(reason) => {
                 tracing::warn!(epoch, reason, "could not confirm this node as active controller, retrying");

@@ -103,13 +103,16 @@ impl ControllerRequest for ChangeTier {
             TierChange::Begin { pack, order, keys } => begin(image, pack, order, keys)?,
             // Not the refusal of an abandoned pack, at which its sender deletes the object.
             TierChange::Commit { pack, .. } if state_of(pack) == Some(PackState::Committed) => {
-                return Err(ApiError::new(ErrorCode::DuplicateResource, format!("pack {pack} is already committed")));
+                return Err(ApiError::new(
+                    ErrorCode::DuplicateResource,
+                    format!("the upload of data object {pack} has already completed"),
+                ));
             }
             TierChange::Commit { pack, bytes, uploads, rewrites } => {
                 let is_late =
                     sabotage::on(sabotage::AbandonedPackCommitted) && state_of(pack) == Some(PackState::Abandoned);
                 let begun = image.tier.pack(pack).filter(|pack| pack.state == PackState::Begun || is_late);
-                let begun = *begun.ok_or_else(|| refused(format!("pack {pack} was abandoned")))?;
+                let begun = *begun.ok_or_else(|| refused(format!("the upload of data object {pack} was abandoned")))?;
                 let logs = uploads.iter().map(|it| it.id).chain(rewrites.iter().map(|it| it.id));
                 let topics = logs.fold(0, |bits, (_, id)| bits | topic_bit(id.topic));
                 decide(round, |_| {
@@ -179,7 +182,7 @@ fn begin(
         return Err(refused(format!("another cluster owns the bucket (generation {other})")));
     }
     if image.tier.pack(pack).is_some() {
-        return Err(refused(format!("pack {pack} already exists")));
+        return Err(refused(format!("data object {pack} already exists")));
     }
     // Its keys may be wrapped by the old root key.
     let is_missed = |state: &OrderState| state.tier.is_some() || state.order.kind == OrderKind::RotateRoot;

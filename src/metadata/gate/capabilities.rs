@@ -167,7 +167,9 @@ pub(crate) fn explain_missing(image: &ClusterImage, id: BrokerId, capability: Ca
     let topics = if capability == Capability::Tier { "A tiered topic" } else { "An encrypted topic" };
     let setting = capability.setting();
     match image.brokers.by_id(id).and_then(|broker| declared_level(&broker.features)) {
-        Some(_) => format!("{topics} requires {setting}, which broker {id} lacks. Set it and restart that broker."),
+        Some(_) => {
+            format!("{topics} requires {setting}, which is not set on broker {id}. Set it and restart that broker.")
+        }
         None => format!("{topics} requires {setting}, but broker {id} reports no {OTTLA_VERSION}. Upgrade node {id}."),
     }
 }

@@ -256,8 +256,8 @@ impl RaftNode {
                     Ok(PeerResponse::KnowsSender(true)) => {
                         self.stop_with_error(format!(
                             "controller {node} has heard of this controller before, but the local metadata directory \
-                             is empty, so this node could vote twice in one election. If the directory was lost, \
-                             {advice} to rejoin the quorum"
+                             is empty. Without its record of earlier votes, this node could vote twice in one \
+                             election. If the directory was lost, {advice} to rejoin the quorum"
                         ));
                         return false;
                     }

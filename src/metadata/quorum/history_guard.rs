@@ -173,7 +173,7 @@ impl HistoryGuard {
                 node = meeting.other.node,
                 %theirs,
                 own = %meeting.own,
-                "node has a different metadata history (its metadata log has diverged), rejecting its messages"
+                "another node has a different metadata history (its metadata log has diverged), rejecting its messages"
             );
         }
     }
@@ -184,8 +184,8 @@ impl HistoryGuard {
         if lost.insert(node) && lost.len() * 2 >= voters {
             let why = format!(
                 "controllers {lost:?} have a different metadata history, so this node's history has no quorum. To keep \
-                 it, stop the other controllers and run `ottla recover` on a controller that has it. To discard it, \
-                 {REJOIN}"
+                 this node's history, stop the other controllers and run `ottla recover` on a controller that has the \
+                 same history. To discard this node's history, {REJOIN}"
             );
             let (env, lost, end_reason) = (self.env.clone(), self.lost_voters.clone(), self.end_reason.clone());
             self.env.spawn(async move {
@@ -214,9 +214,9 @@ fn explain(exclusion: Exclusion, node: i32) -> String {
              node was a voter. To join the new quorum, {REJOIN}"
         ),
         Exclusion::FoundedInError => format!(
-            "controller {node} has a different metadata history: it has the older metadata, and this node helped \
-             bootstrap an empty log while that controller was unavailable. To return to the older metadata, {REJOIN}. \
-             To keep the newer metadata, run `ottla recover` on this node"
+            "controller {node} has a different metadata history: it has the older metadata. While that controller was \
+             unavailable, this node and others formed a new quorum with an empty log. To return to the older metadata, \
+             {REJOIN}. To keep the newer metadata, run `ottla recover` on this node"
         ),
     }
 }

@@ -218,7 +218,7 @@ impl RaftNode {
         if was && self.image().features.level(KRAFT_VERSION) < 1 {
             tracing::warn!(
                 "controller.quorum.voters is not set, but the quorum is static: this controller will not vote until \
-                 kraft.version is raised to 1 (kafka-features upgrade) or the setting is restored"
+                 the setting is restored or kraft.version is raised to 1 (kafka-features upgrade)"
             );
         }
         was
@@ -235,8 +235,8 @@ impl RaftNode {
             InitialVoters::Named { .. } | InitialVoters::Dynamic { .. } => return Ok(()),
             InitialVoters::OnlyThisNode if voters.contains(&me) => return Ok(()),
             InitialVoters::OnlyThisNode => format!(
-                "its voters are [{}], but this node is {me}; to run it without the rest of its cluster, run `ottla \
-                 recover --alone`",
+                "its voters are [{}], but this node is {me}; to run this node without the rest of its cluster, run \
+                 `ottla recover --alone`",
                 named(&voters)
             ),
             InitialVoters::Static { voters: set, .. } => {

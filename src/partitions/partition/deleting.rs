@@ -108,7 +108,10 @@ impl Partition {
             let now_ms = self.env.wall_ms();
             let start = if core.tier.is_some() {
                 let Some(start) = core.local_retention_plan(&settings, now_ms) else { return };
-                tracing::debug!(partition = %self.name(), local_start = start, "deleting uploaded records locally");
+                tracing::debug!(
+                    partition = %self.name(), local_start = start,
+                    "deleting the local copy of records that are in tiered storage"
+                );
                 start
             } else {
                 let planned = core.log.as_ref().and_then(|log| log.retention_plan(&rules, now_ms, core.high_watermark));

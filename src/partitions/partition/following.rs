@@ -311,7 +311,10 @@ impl Partition {
             let mut core = self.core.lock();
             core.check_position(at)?;
             if producers.is_some() {
-                tracing::info!(partition = %self.name(), at.from, offset, "starting after the last tiered offset");
+                tracing::info!(
+                    partition = %self.name(), at.from, offset,
+                    "restarting the local log after the last tiered offset"
+                );
             } else if at.from > 0 {
                 tracing::warn!(
                     partition = %self.name(), at.from, offset,

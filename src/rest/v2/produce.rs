@@ -154,7 +154,7 @@ async fn encode_by_schemas(
                 return data.map_or(Ok(None), |_| Err(WebError::new(if is_key { 42201 } else { 42202 }, message())));
             };
             let encoded = worker.encode(schema, data.unwrap_or(&Json::Null)).map_err(|why| {
-                let hint = if data.is_none() { "; to produce null, omit its schema" } else { "" };
+                let hint = if data.is_none() { "; to produce null, omit the schema" } else { "" };
                 WebError::new(400, format!("Bad Request: {} does not match its schema: {why}{hint}", record.path(name)))
             })?;
             Ok(data.map(|_| encoded.into()))

@@ -33,7 +33,7 @@ pub(super) fn create_if_needed(directory: &Path, space: Space, reserve_bytes: u6
         file.set_len(BALLAST_BYTES)
     };
     if let Err(error) = create() {
-        tracing::debug!(path = %path.display(), %error, "cannot create the ballast file");
+        tracing::debug!(path = %path.display(), %error, "cannot create the ballast file that reserves disk space");
     }
 }
 

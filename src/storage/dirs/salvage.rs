@@ -152,7 +152,7 @@ fn prepare_index(
         match restored {
             Some(restored) => loss.restored_logs = restored,
             None if gaps.iter().all(|gap| gap.places(Family::State).is_none()) => {}
-            None => return Err("the state rows of some logs are damaged".to_owned()),
+            None => return Err("the stored state of some partition logs is corrupt".to_owned()),
         }
         loss.gaps.extend(gaps);
         loss.replaces = Some(generation(path));
@@ -232,7 +232,11 @@ impl DirCare<'_> {
             fs::rename(folder, &to)?;
             File::open(self.0.path.join(SET_ASIDE))?.sync_all()?;
             if verdict == SetAsideVerdict::Kept {
-                tracing::warn!(path = %to.display(), "damaged records may be the only copy, delete them manually");
+                tracing::warn!(
+                    path = %to.display(),
+                    "keeping damaged records because they may be the only copy; delete them manually when no longer \
+                     needed"
+                );
             }
         }
         Ok(())

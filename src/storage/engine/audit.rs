@@ -57,10 +57,14 @@ pub(super) fn audit(
             report(format!("{} is outside the ranges indexed for this file", shown(range.start)));
         });
         if file & SEALED != 0 && file >= next_file {
-            report("its file number would be reused".into());
+            report("the index lists its file number as unused, so a new file would reuse the number".into());
         }
     }
-    wrong.extend(counted.into_keys().map(|file| (file, "blocks refer to it, but it is not in the index".to_owned())));
+    wrong.extend(
+        counted
+            .into_keys()
+            .map(|file| (file, "the index refers to blocks in this file, but does not list the file".to_owned())),
+    );
     audit_unsealed(view, &mut wrong)?;
     Ok(wrong)
 }

@@ -128,7 +128,7 @@ impl Frozen {
         if let Some(row) = row {
             frozen.position = Position::decode(&row);
             if frozen.position.is_none() {
-                findings.push(Finding::damage(&rows, None, "the position row is malformed"));
+                findings.push(Finding::damage(&rows, None, "the write position stored in the index is malformed"));
             }
         }
         frozen.read_groups(thorough, findings, read_bytes).map_err(|e| StorageFailure(format!("value log: {e}")))?;
@@ -202,7 +202,7 @@ impl Frozen {
         }
         if let (false, Some(position)) = (met, flushed) {
             let what = format!(
-                "the index covers data up to byte {} of file {}, but there is no complete commit at that position",
+                "the index covers data up to byte {} of file {}, but there is no complete write group at that position",
                 position.at, position.file
             );
             findings.push(Finding::damage(&folder, None, what));

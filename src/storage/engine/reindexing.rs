@@ -160,7 +160,7 @@ fn stored_blocks(store: &Store, number: FileNumber) -> Vec<SealedBlock> {
         walked.map(drop)
     };
     if let Err(error) = read() {
-        tracing::warn!(file = %files.path(number).display(), %error, "cannot restore index rows from a data file");
+        tracing::warn!(file = %files.path(number).display(), %error, "cannot restore index entries from a data file");
     }
     blocks.reverse();
     blocks

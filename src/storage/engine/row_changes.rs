@@ -81,7 +81,7 @@ impl RowChanges {
 
 /// Every change, in order. The error says what is wrong with the bytes.
 pub(super) fn read(bytes: &[u8]) -> Result<Vec<RowChange<'_>>, &'static str> {
-    let (prefix, mut rest) = bytes.split_at_checked(PREFIX_BYTES).ok_or("the row changes are truncated")?;
+    let (prefix, mut rest) = bytes.split_at_checked(PREFIX_BYTES).ok_or("the list of index updates is truncated")?;
     let count = u32::from_le_bytes([prefix[8], prefix[9], prefix[10], prefix[11]]);
     let mut changes = Vec::new();
     while let Some((&tag, after)) = rest.split_first() {
@@ -90,29 +90,29 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<RowChange<'_>>, &'static str> {
             BLOCKS => Family::Blocks,
             STATE => Family::State,
             BATCHES => Family::Batches,
-            _ => return Err("a row change has an unknown column family"),
+            _ => return Err("an index update has an unknown column family"),
         };
         let key = string(&mut rest)?;
         changes.push(match tag {
             VALUE => RowChange::Put(family, key, string(&mut rest)?),
             DELETION => RowChange::Delete(family, key),
             RANGE_DELETION => RowChange::DeleteRange(family, key, string(&mut rest)?),
-            _ => return Err("a row change has an unknown type"),
+            _ => return Err("an index update has an unknown type"),
         });
     }
     if changes.len() as u64 != u64::from(count) {
-        return Err("the number of row changes does not match their header");
+        return Err("the number of index updates does not match the header");
     }
     Ok(changes)
 }
 
 fn varint(rest: &mut &[u8]) -> Result<u64, &'static str> {
-    take_varint(rest, 32).ok_or("a row change is truncated or has an invalid length")
+    take_varint(rest, 32).ok_or("an index update is truncated or has an invalid length")
 }
 
 fn string<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], &'static str> {
     let length = varint(rest)?;
-    let (string, after) = rest.split_at_checked(length as usize).ok_or("a row change is truncated")?;
+    let (string, after) = rest.split_at_checked(length as usize).ok_or("an index update is truncated")?;
     *rest = after;
     Ok(string)
 }

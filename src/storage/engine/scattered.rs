@@ -112,7 +112,7 @@ impl ReadHelpers {
         for _ in 0..HELPERS {
             let calls = calls.clone();
             if let Err(error) = self.env.thread("ottla-read", move || help(&calls)) {
-                tracing::warn!(%error, "cannot start a disk reader thread, continuing with fewer");
+                tracing::warn!(%error, "cannot start a disk reader thread, continuing with fewer threads");
             }
         }
         queue

@@ -142,7 +142,7 @@ pub(super) fn read_table(
     let read = |at: u64, length: usize| read(file, (at, length), note_read);
     let length = file.length()?;
     if length < BLOCK as u64 || read(0, FILE_HEADER_BYTES)? != file_header(MAGIC, number, 0) {
-        return Ok(Err((0, "this is not the header expected for this sealed file")));
+        return Ok(Err((0, "this is not the header expected for this data file")));
     }
     let trailer_at = length - TRAILER_BYTES as u64;
     let trailer = read(trailer_at, TRAILER_BYTES)?;

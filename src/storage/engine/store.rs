@@ -123,7 +123,7 @@ impl Store {
     /// Replays the commits that the rows lack from the value log.
     pub(super) fn open(env: &Env, medium: Medium<'_>, options: &EngineOptions) -> Result<Store, StorageFailure> {
         let Medium { disk, rows, folder, has_threads } = medium;
-        let malformed = || StorageFailure("malformed position row".into());
+        let malformed = || StorageFailure("the write position stored in the index is malformed".into());
         let flushed = rows.view().value(Family::State, &keys::position())?;
         let from = flushed.map(|row| Position::decode(&row).ok_or_else(malformed)).transpose()?;
         let (mut unflushed, mut ranges) = (0, 0);

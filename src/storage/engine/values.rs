@@ -486,14 +486,16 @@ fn replay(
     };
     let at = file.visit_whole_groups(salt, begin.max(FILE_HEADER_BYTES as u64)..u64::MAX, apply)?;
     if at == begin {
-        return damaged(format!(" is damaged at byte {at}: the index expects a commit there"));
+        return damaged(format!(
+            " is damaged at byte {at}: the index refers to a write group at that position, but none can be read"
+        ));
     }
     if file.is_zero_from(at)? {
         return Ok(at);
     }
     let Some(last) = last else { return damaged(format!(" is damaged at byte {at}")) };
     if let Some(later) = file.synced_behind(at, salt)? {
-        return damaged(format!(" is damaged at byte {at}: a later commit at byte {later} is intact"));
+        return damaged(format!(" is damaged at byte {at}: a later write group at byte {later} is intact"));
     }
     if !file.is_reused() {
         tracing::warn!(file = %name, from = at, to = file.length, "truncating a torn write in the value log");

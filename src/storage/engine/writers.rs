@@ -182,7 +182,7 @@ impl LaneThreads {
                     drop((threads, running));
                 };
                 if let Err(error) = self.env.thread("ottla-lane", run) {
-                    tracing::warn!(%error, "cannot start a writer thread, continuing with fewer commits in flight");
+                    tracing::warn!(%error, "cannot start a writer thread, continuing with fewer concurrent writes");
                 }
             }
             ended

@@ -193,7 +193,7 @@ pub(crate) fn visit_aborted(
         aborted.is_some_and(&mut *visit)
     })?;
     match is_malformed {
-        true => Err(ReadFailure::Corrupt(format!("log {number}: malformed aborted transaction row"))),
+        true => Err(ReadFailure::Corrupt(format!("log {number}: malformed aborted transaction entry"))),
         false => Ok(()),
     }
 }

@@ -51,7 +51,10 @@ pub(crate) fn reconcile(
         let kinds = [RowKind::Epochs, RowKind::Chunk, RowKind::Producer, RowKind::Cleaned];
         if !loss.restored_logs.contains(&log.number) && kinds.into_iter().any(is_lost) {
             // No partition uses it, or it would have been in memory.
-            tracing::error!(partition = ?log.id(), "an unused log was lost because part of the index was lost");
+            tracing::error!(
+                partition = ?log.id(),
+                "deleting an unused partition log because its index entries were lost"
+            );
             write.ops.extend(deletion(log.number).ops);
             continue;
         }

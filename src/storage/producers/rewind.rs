@@ -46,7 +46,7 @@ impl Producers {
         while !bytes.is_empty() {
             let split =
                 |(length, rest): (&[u8; 4], _)| <[u8]>::split_at_checked(rest, u32::from_be_bytes(*length) as usize);
-            let (row, rest) = bytes.split_first_chunk().and_then(split).ok_or("a producer state row is truncated")?;
+            let (row, rest) = bytes.split_first_chunk().and_then(split).ok_or("a producer state entry is truncated")?;
             producers.decode_one(row)?;
             bytes = rest;
         }

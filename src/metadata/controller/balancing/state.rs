@@ -109,7 +109,8 @@ impl BalancerSight {
         if BalancerNote::Paused.of(image).is_some() {
             let minutes = CANCEL_PAUSE.as_secs() / 60;
             return Some(format!(
-                "a user cancelled a reassignment; balancing resumes after {minutes} minutes or on a new request"
+                "a user cancelled a reassignment; balancing resumes after {minutes} minutes or when a rebalance is \
+                 requested"
             ));
         }
         let restart = self.presences.restart(image, goals, &self.stalled(policy, now));
