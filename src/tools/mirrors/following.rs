@@ -18,8 +18,8 @@ const PAUSE_MAX: Duration = Duration::from_secs(2);
 const PAUSE_FACTOR: u32 = 5;
 /// After so long a broker that hangs is left for the next.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
-/// About the time that a round of syncing takes to replace the notices about topics.
-const NOTICES_DELAY: Duration = Duration::from_secs(1);
+/// How long a round of syncing may take to replace the notices about topics, if no later round shows that it has.
+const NOTICES_DELAY: Duration = Duration::from_secs(5);
 /// For so long the brokers that answer may not know of an order.
 const ORDER_DELAY: Duration = Duration::from_secs(10);
 
@@ -86,11 +86,13 @@ pub async fn await_start(
     let (mut last, mut round_seen) = (MirrorFacts::default(), None);
     let waiting = async {
         loop {
+            let asked = env.now();
             last = watch.next(drop).await?;
             // The notices of a round before the order may name an obstacle that is gone.
             let answered = last.sync.as_ref().and_then(|sync| sync.answered_ms).map(Duration::from_millis);
             round_seen = round_seen.or(answered.filter(|ago| *ago <= env.now() - ordered).map(|_| env.now()));
-            let are_fresh = round_seen.is_some_and(|seen| env.now() - seen >= NOTICES_DELAY);
+            let has_later_round = |seen| answered.is_some_and(|ago| asked > seen + ago);
+            let are_fresh = round_seen.is_some_and(|seen| has_later_round(seen) || env.now() - seen >= NOTICES_DELAY);
             if missing(&last, topics).all(|(_, error)| are_fresh && error.is_some()) {
                 return Ok::<(), String>(());
             }
