@@ -9,13 +9,14 @@
 mod aside;
 mod deferred;
 mod duplex;
-mod low_priority;
+pub mod low_priority;
 #[doc(hidden)]
 pub mod memory;
 mod names;
 mod supervision;
 mod timer;
 
+use std::cell::OnceCell;
 use std::future::Future;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
@@ -31,6 +32,7 @@ use parking_lot::Mutex;
 use rand::{Rng, RngCore, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use socket2::{Domain, Protocol, Socket, Type};
+use tokio::runtime::Handle;
 use tokio::sync::{Semaphore, watch};
 use tokio::task::{AbortHandle, JoinHandle};
 use tokio::time::Instant;
@@ -41,10 +43,14 @@ use crate::system;
 
 pub use deferred::{deferring, notify_soon};
 pub use duplex::Duplex;
-pub use low_priority::{spawn_at_same_priority, spawn_low_priority};
 pub use names::canonical_host_name;
 pub use supervision::{PanicRecord, record_panic, recorded_panics, run_vital, spawn_vital, vital_failure};
 pub use timer::ReusedTimer;
+
+thread_local! {
+    /// The runtime for tasks of normal priority. It is set only on the threads of a low-priority runtime.
+    static MAIN_RUNTIME: OnceCell<Handle> = const { OnceCell::new() };
+}
 
 /// A future on the heap.
 pub type BoxFuture<'a, T> = Pin<Box<dyn Future<Output = T> + Send + 'a>>;
@@ -91,7 +97,7 @@ struct Inner {
     delayable: Arc<Semaphore>,
     aside_turns: Semaphore,
     /// `None` inside if the runtime could not be started.
-    low_priority: OnceLock<Option<tokio::runtime::Handle>>,
+    low_priority: OnceLock<Option<Handle>>,
     memory: MemoryBudget,
     /// The first panic of a vital task.
     vital_failure: watch::Sender<Option<String>>,
@@ -235,7 +241,8 @@ impl Env {
                 if is_held { Poll::Pending } else { future.as_mut().poll(context) }
             }))
         } else {
-            low_priority::main_runtime().spawn(future)
+            let main = MAIN_RUNTIME.try_with(|main| main.get().cloned()).ok().flatten();
+            main.unwrap_or_else(Handle::current).spawn(future)
         };
         self.track(handle)
     }
@@ -275,7 +282,7 @@ impl Env {
 
     /// True after [`Env::abort_all`], or without a runtime. Destructors must not spawn tasks then.
     pub fn has_ended(&self) -> bool {
-        self.0.is_aborted.load(Ordering::Acquire) || tokio::runtime::Handle::try_current().is_err()
+        self.0.is_aborted.load(Ordering::Acquire) || Handle::try_current().is_err()
     }
 
     /// Runs blocking disk work off the async workers; inline in simulation, where no disk blocks. Clients can cause any

@@ -527,7 +527,7 @@ mod tests {
         let answer = peer.call(3, &ApiVersionsRequest::default(), DEADLINE).await.unwrap();
         assert_eq!(answer.throttle_time_ms, 7);
         let failed = peer.call(0, &ApiVersionsRequest::default(), DEADLINE).await.unwrap_err();
-        assert!(may_take_effect(&failed) && failed.to_string().contains("array longer"), "{failed}");
+        assert!(may_take_effect(&failed) && failed.to_string().contains("array length exceeds"), "{failed}");
         let failed = peer.call(-1, &BrokerHeartbeatRequest::default(), DEADLINE).await.unwrap_err();
         assert!(!may_take_effect(&failed), "{failed}");
     }

@@ -70,7 +70,7 @@ pub(crate) fn still_referred_to(subject: &str, version: i32) -> WebError {
 }
 
 pub(crate) fn invalid_subject(subject: &str, why: &str) -> WebError {
-    WebError::new(42208, format!("The specified subject '{}' is not valid: {why}.", shortened(subject)))
+    WebError::new(42208, format!("The specified subject '{}' is not a valid: {why}.", shortened(subject)))
 }
 
 pub(crate) fn too_large(why: impl Display) -> WebError {

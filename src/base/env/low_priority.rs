@@ -3,7 +3,6 @@
 //! Invariants: it starts with its first task and ends with the runtime that started it. [`Env::spawn`] on one of its
 //! threads uses that first runtime, so broker tasks, and the threads that they start, never inherit the low priority.
 
-use std::cell::OnceCell;
 use std::io;
 use std::sync::mpsc;
 use std::time::Duration;
@@ -12,17 +11,12 @@ use tokio::runtime::{Builder, Handle};
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use super::{BoxFuture, Env};
+use super::{BoxFuture, Env, MAIN_RUNTIME};
 use crate::system;
 
 const THREAD_NAME: &str = "ottla-http";
 /// How long shutdown waits for blocking work that is still running.
 const SHUTDOWN_TIMEOUT: Duration = Duration::from_secs(10);
-
-thread_local! {
-    /// Set on the threads of a low-priority runtime.
-    static MAIN_RUNTIME: OnceCell<Handle> = const { OnceCell::new() };
-}
 
 /// As [`Env::spawn`], on low-priority threads. The blocking work of the task has the same priority.
 pub fn spawn_low_priority<T: Send + 'static>(env: &Env, task: BoxFuture<'static, T>) -> JoinHandle<T> {
@@ -39,11 +33,6 @@ pub fn spawn_low_priority<T: Send + 'static>(env: &Env, task: BoxFuture<'static,
 /// As [`Env::spawn`], at the priority of the caller. The task must start no thread.
 pub fn spawn_at_same_priority<T: Send + 'static>(env: &Env, task: BoxFuture<'static, T>) -> JoinHandle<T> {
     if MAIN_RUNTIME.with(|main| main.get().is_some()) { env.track(tokio::spawn(task)) } else { env.spawn_boxed(task) }
-}
-
-/// The runtime for tasks of normal priority.
-pub(super) fn main_runtime() -> Handle {
-    MAIN_RUNTIME.try_with(|main| main.get().cloned()).ok().flatten().unwrap_or_else(Handle::current)
 }
 
 fn start(env: &Env) -> io::Result<Handle> {

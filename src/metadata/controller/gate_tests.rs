@@ -271,7 +271,7 @@ fn a_level_above_version_0_1_must_be_finalized() {
 #[test]
 fn no_request_places_a_replica_on_a_broker_that_cannot_hold_it() {
     for (key, capability) in [(ENCRYPT, RootKey), (TIERED, Tier)] {
-        let reason = format!("requires {}, which broker 3 lacks", capability.setting());
+        let reason = format!("requires {}, which is not set on broker 3", capability.setting());
         let mut cluster = Cluster::of(&[CAPABLE, CAPABLE, PLAIN]);
         assert_rejected(cluster.create("t", 3, &[key]), &reason);
         let assigned = NewTopic { partitions: -1, assignments: vec![(0, vec![BrokerId(3)])], ..topic("t", -1, &[key]) };
@@ -298,9 +298,9 @@ fn internal_topics_stay_on_brokers_with_a_root_key_where_they_can() {
     let mut cluster = Cluster::of(&[ENCRYPTING, ENCRYPTING, PLAIN]);
     cluster.create(internal_topics::CONSUMER_OFFSETS, 2, &[]).unwrap();
     assert_eq!(cluster.hosts(internal_topics::CONSUMER_OFFSETS), [1, 2].into());
-    assert_rejected(cluster.move_to(internal_topics::CONSUMER_OFFSETS, 3), "broker 3 lacks");
+    assert_rejected(cluster.move_to(internal_topics::CONSUMER_OFFSETS, 3), "which is not set on broker 3");
     cluster.create(internal_topics::TRANSACTION_STATE, 3, &[]).unwrap();
-    assert_rejected(cluster.set("", ENCRYPT, "true"), "broker 3 lacks");
+    assert_rejected(cluster.set("", ENCRYPT, "true"), "which is not set on broker 3");
 }
 
 #[test]
@@ -331,7 +331,7 @@ fn until_a_default_can_be_stored_no_move_decrypts_a_topic() {
     cluster.grow("t", None).unwrap();
     cluster.start(3, CAPABLE).unwrap();
     assert_eq!(cluster.stored_encryption("t"), None);
-    assert_rejected(cluster.move_to("t", 3), "requires ottla.encrypt=true, which broker 3 lacks");
+    assert_rejected(cluster.move_to("t", 3), "requires ottla.encrypt=true, which is not set on broker 3");
     cluster.start(2, ENCRYPTING).unwrap();
     assert_eq!(cluster.stored_encryption("t"), Some(true));
     cluster.move_to("t", 3).unwrap();
@@ -341,7 +341,7 @@ fn until_a_default_can_be_stored_no_move_decrypts_a_topic() {
 fn the_registry_topic_is_known_by_its_configured_name() {
     let mut cluster = Cluster::of(&[CAPABLE, PLAIN]);
     cluster.create("registry", 1, &[]).unwrap();
-    assert_rejected(cluster.move_to("registry", 2), "broker 2 lacks");
+    assert_rejected(cluster.move_to("registry", 2), "which is not set on broker 2");
     cluster.start(1, ENCRYPTING).unwrap();
     cluster.create("_schemas", 1, &[]).unwrap();
     assert_eq!(cluster.stored_encryption("_schemas"), Some(true));
@@ -366,7 +366,7 @@ fn a_dynamic_default_protects_the_replicas_of_an_old_broker() {
     let default = MetadataRecord::Config { kind: ResourceKind::Broker, name: "1".into(), key: ENCRYPT.into(), value };
     cluster.image.absorb(&[default]);
     cluster.start(2, CAPABLE).unwrap();
-    assert_rejected(cluster.move_to("t", 2), "which broker 2 lacks");
+    assert_rejected(cluster.move_to("t", 2), "which is not set on broker 2");
 }
 
 #[test]

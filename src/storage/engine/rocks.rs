@@ -383,10 +383,10 @@ mod tests {
     use rocksdb::perf::{PerfContext, PerfMetric, PerfStatsLevel, set_perf_stats};
 
     use super::*;
-    use crate::keys::batch;
+    use crate::keys::{LogNumber, batch};
 
     /// The key comparisons that it takes to find no batch row in the last of `logs` whose rows were all deleted.
-    fn comparisons(logs: u64) -> u64 {
+    fn comparisons(logs: LogNumber) -> u64 {
         let folder = tempfile::tempdir().unwrap();
         let store = RocksRows::open(folder.path()).unwrap();
         let family = family_of(&store.rows, Family::Batches).unwrap();

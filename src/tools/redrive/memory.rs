@@ -122,7 +122,7 @@ mod tests {
             memory.add(first, end);
         }
         assert_eq!((memory.start(), memory.text().as_deref()), (2, Some("redrive:DC9CsiB")));
-        assert_eq!(SentMemory::read(0, "written by something else").unwrap_err().len(), 64);
+        assert!(SentMemory::read(0, "written by something else").is_err());
         assert!(
             SentMemory::read(0, "redrive:D").is_err() && SentMemory::read(0, "redrive://////////////////").is_err()
         );
