@@ -132,7 +132,8 @@ def _compare_says_what_is_denied(login: Path, target: Side) -> None:
     for topic in ("open", "unreadable", "hidden"):
         target.create(topic)
         target.write(topic, {0: rows(10)})
-    report = reported("compare", login, target)
+    assert {it["kind"] for it in reported("compare", login, target)["differences"]} == {"acl"}
+    report = reported("compare", login, target, "--no-acls")
     assert not report["ok"] and (report["difference_count"], report["equal_records"]) == (0, 10), report
     assert [one["subject"] for one in report["unread"]] == ["hidden", "group billing", "unreadable-0, offsets 0 to 9"]
 
