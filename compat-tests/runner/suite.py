@@ -61,5 +61,5 @@ class Suite:
     def is_affected_by(self, path: str) -> bool:
         """Whether `path`, relative to the repository, is inside a covered path or contains one."""
         changed = PurePosixPath(path)
-        covered = map(PurePosixPath, [folder_of(self.name).relative_to(TESTS.parent), *self.covers.split()])
+        covered = map(PurePosixPath, [str(folder_of(self.name).relative_to(TESTS.parent)), *self.covers.split()])
         return any(changed.is_relative_to(other) or other.is_relative_to(changed) for other in covered)
