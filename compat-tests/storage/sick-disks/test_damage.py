@@ -178,8 +178,10 @@ def test_without_a_good_copy_status_names_the_offsets_and_a_command_skips_them(t
         away.start()
         assert cluster.ottla(SKIP, "--json").split() == ["[[50,50],[99,99]]"]
         del cluster.expected["orders"][99], cluster.expected["orders"][50]
-        cluster.check_data()
+        assert fetch_error(leader, "orders", 50) != CORRUPT_MESSAGE
+        # The other replicas follow in their next repair round, and one of them may become the leader before that.
         cluster.await_repaired()
+        cluster.check_data()
         cluster.fill("orders", 1)
         assert cluster.messages("orders")[-1].offset() == 100
         assert "Nothing was skipped" in cluster.ottla(SKIP)
