@@ -62,6 +62,8 @@ def main() -> int:
         print(f"{len(plans) - len(failed)} of {len(plans)} passed. Failed: {' '.join(failed) or 'none'}", flush=True)
         for label in failed if options.shorten else []:
             print(f"{label} shortened: --steps '{plan.as_text(campaign.shorten(label))}'", flush=True)
+    if not any(step.action == "upgrade" for steps in plans.values() for step in steps) and "mirror-start" in names:
+        effects.pop("upgrade", None)  # Seeds with a second cluster never upgrade.
     if unused := [name for name, count in effects.items() if not count and len(plans) >= plan.LONG_RUN_SEEDS]:
         print("FAILED: never took effect:", *unused)
     if not any(work.iterdir()):
