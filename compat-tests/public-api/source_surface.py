@@ -49,7 +49,7 @@ def _routes(src: Path) -> Iterator[str]:
         yield f"route console {method} /{path}"
     for method in re.findall(r'\("(\w+)", (?:\[] \| )?\["faults"]\)', _production(src, "dev/routes.rs")):
         yield f"route faults {method} /faults"
-    for arm in re.findall(r'(?m)^ +"[\w-]+" =>|matches!\(order, .*', _production(src, "dev/routes.rs")):
+    for arm in re.findall(r'(?m)^ +"[\w-]+" =>|matches!\(action, .*', _production(src, "dev/routes.rs")):
         yield from (f"route faults POST /faults/{name}" for name in re.findall(r'"(.*?)"', arm))
 
 

@@ -14,12 +14,12 @@ use ottla_base::ids::{Offset, PartitionIndex};
 
 /// Changes one mirror. Any broker takes it, and answers when the change is in its own metadata.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct MirrorOrder {
+pub struct MirrorCommand {
     pub mirror: String,
     pub action: MirrorAction,
 }
 
-impl Inquiry for MirrorOrder {
+impl Inquiry for MirrorCommand {
     const NAME: &'static str = "mirror-order";
     /// The topics that it concerns; for `Start` those of the source that match now, which appear here soon after.
     type Answer = Vec<String>;

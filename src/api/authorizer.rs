@@ -14,7 +14,7 @@ use crate::context::{Connection, Services};
 use crate::faults::FaultTarget;
 use crate::refusals::acls::{DeniedClient, denied};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::ORDER_ARCHIVE_TOPIC;
+use ottla_base::ids::JOB_ARCHIVE_TOPIC;
 use ottla_base::ids::TopicId;
 use ottla_broker::authorizer::{Question, Requester};
 use ottla_metadata::ClusterImage;
@@ -103,7 +103,7 @@ impl Access {
 
     fn answer(&self, required: Requirement, name: &str, concern: Concern) -> bool {
         let Requirement { operation, resource_type, or_on_cluster } = required;
-        if name == ORDER_ARCHIVE_TOPIC && resource_type == ResourceType::Topic && !self.may_use_archive(operation) {
+        if name == JOB_ARCHIVE_TOPIC && resource_type == ResourceType::Topic && !self.may_use_archive(operation) {
             return false;
         }
         let allows = |question| self.services.authorizer.get().is_none_or(|it| it.authorize(&self.requester, question));

@@ -43,7 +43,7 @@ pub struct RequestFault {
 
 /// A fault in the table.
 #[derive(Clone, Debug)]
-pub struct OrderedFault {
+pub struct InjectedFault {
     pub id: u64,
     pub fault: RequestFault,
     /// The requests that have met it.
@@ -54,25 +54,25 @@ pub struct OrderedFault {
 #[derive(Default)]
 pub struct RequestFaults {
     /// The last id, and the faults.
-    table: Mutex<(u64, Vec<OrderedFault>)>,
+    table: Mutex<(u64, Vec<InjectedFault>)>,
     /// Changes when the table is cleared, which ends the delays.
     cleared: watch::Sender<()>,
 }
 
 impl RequestFaults {
     /// Adds a fault; `None` if the table is full of faults that are not spent.
-    pub fn add(&self, fault: RequestFault) -> Option<OrderedFault> {
+    pub fn add(&self, fault: RequestFault) -> Option<InjectedFault> {
         let (last_id, faults) = &mut *self.table.lock();
         if faults.len() >= REQUEST_FAULTS_MAX {
-            faults.remove(faults.iter().position(|ordered| ordered.fault.left == Some(0))?);
+            faults.remove(faults.iter().position(|injected| injected.fault.left == Some(0))?);
         }
         *last_id += 1;
-        faults.push(OrderedFault { id: *last_id, fault, hits: 0 });
+        faults.push(InjectedFault { id: *last_id, fault, hits: 0 });
         faults.last().cloned()
     }
 
     /// All faults, also the spent ones.
-    pub fn list(&self) -> Vec<OrderedFault> {
+    pub fn list(&self) -> Vec<InjectedFault> {
         self.table.lock().1.clone()
     }
 
@@ -98,7 +98,7 @@ impl FaultTarget {
     pub(crate) fn of(faults: &Arc<RequestFaults>, node: BrokerId, request: &RequestHead) -> Option<FaultTarget> {
         let (faults, client_id) = (Arc::clone(faults), Arc::clone(&request.client_id));
         let target = FaultTarget { faults, api_key: request.api_key, node, client_id, error: OnceLock::new() };
-        let is_awaited = target.faults.table.lock().1.iter().any(|ordered| target.meets(&ordered.fault));
+        let is_awaited = target.faults.table.lock().1.iter().any(|injected| target.meets(&injected.fault));
         is_awaited.then_some(target)
     }
 
@@ -141,11 +141,11 @@ impl FaultTarget {
         is_wanted: impl Fn(&FaultEffect) -> bool,
     ) -> Option<FaultEffect> {
         let (_, faults) = &mut *self.faults.table.lock();
-        let first = faults.iter_mut().find(|ordered| self.meets(&ordered.fault) && applies(&ordered.fault.effect));
-        let ordered = first.filter(|ordered| is_wanted(&ordered.fault.effect))?;
-        ordered.hits += 1;
-        ordered.fault.left = ordered.fault.left.map(|left| left - 1);
-        Some(ordered.fault.effect.clone())
+        let first = faults.iter_mut().find(|injected| self.meets(&injected.fault) && applies(&injected.fault.effect));
+        let injected = first.filter(|injected| is_wanted(&injected.fault.effect))?;
+        injected.hits += 1;
+        injected.fault.left = injected.fault.left.map(|left| left - 1);
+        Some(injected.fault.effect.clone())
     }
 
     fn meets(&self, fault: &RequestFault) -> bool {

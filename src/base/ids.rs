@@ -190,7 +190,7 @@ pub mod internal_topics {
 }
 
 /// The topic with the completed orders that have left the cluster metadata. Only brokers write it.
-pub const ORDER_ARCHIVE_TOPIC: &str = "__ottla_orders";
+pub const JOB_ARCHIVE_TOPIC: &str = "__ottla_orders";
 
 /// Longest topic name (`Topic.MAX_NAME_LENGTH`).
 pub const TOPIC_NAME_LENGTH_MAX: usize = 249;

@@ -10,7 +10,7 @@ use super::streaming::run_stream;
 use ottla_admin::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport};
 use ottla_base::phrases::counted;
 use ottla_client::KafkaClient;
-use ottla_tools::balancing::{self, BalancingError, BalancingOrders};
+use ottla_tools::balancing::{self, BalancingError, BalancingRequests};
 
 const GOES_ON: &str =
     "Balancing continues. Check it with `ottla balance --status`, or stop it with `ottla balance --cancel`.";
@@ -72,7 +72,7 @@ impl BalanceArgs {
     async fn show(&self, client: &KafkaClient) -> Result<(), String> {
         let report = self.in_force(client).await?;
         let continuous = report.is_continuous.then(|| format!("Continuous balancing is enabled ({BALANCE_ENABLE})"));
-        let sentences = Vec::from_iter(BalancingOrders::of_report(&report).sentence().into_iter().chain(continuous));
+        let sentences = Vec::from_iter(BalancingRequests::of_report(&report).sentence().into_iter().chain(continuous));
         if sentences.is_empty() {
             self.shared.say("No balancing run or drain is in progress. Preview a run with `ottla balance --dry-run`");
             self.shared.print_if_json(&report);

@@ -11,7 +11,7 @@ use clap::Args;
 use super::client::ClientArgs;
 use super::console_properties::is_taken;
 use super::consume::span;
-use super::mirror_orders::MirrorCommand;
+use super::mirror_commands::MirrorInvocation;
 use super::mirror_view::{self, MirrorDetail};
 use super::signals::Signals;
 use super::streaming::{complain, run_stream, warn};
@@ -198,7 +198,8 @@ impl ClusterMirrorsArgs {
         signals: &Signals,
     ) -> Result<ExitCode, String> {
         let (name, json) = (self.mirror.as_deref(), self.json);
-        let command = MirrorCommand { client, name: name.unwrap_or_default(), choice, json, began: client.env().now() };
+        let command =
+            MirrorInvocation { client, name: name.unwrap_or_default(), choice, json, began: client.env().now() };
         let detail = match (self.failed, self.partitions) {
             (true, _) => MirrorDetail::Failed,
             (false, true) => MirrorDetail::Partitions,

@@ -10,10 +10,10 @@ use super::streaming::run_stream;
 use ottla_admin::balancing::{BalancingInquiry, BalancingReport, Obstacle};
 use ottla_client::{Destination, KafkaClient};
 use ottla_tools::balancing::words::{id_list, named, subject};
-use ottla_tools::balancing::{self, BalancingError, BalancingOrders, DrainStanding, Leavers};
+use ottla_tools::balancing::{self, BalancingError, BalancingRequests, DrainStanding, Leavers};
 
 /// The flags that need an id.
-const FLAGS_OF_ORDERS: [&str; 5] = ["wait", "remove", "cancel", "dry_run", "throttle"];
+const REQUEST_FLAGS: [&str; 5] = ["wait", "remove", "cancel", "dry_run", "throttle"];
 
 /// Move all replicas and leaders off brokers, and optionally remove the brokers.
 ///
@@ -23,7 +23,7 @@ const FLAGS_OF_ORDERS: [&str; 5] = ["wait", "remove", "cancel", "dry_run", "thro
 ///
 /// Requires Describe and AlterConfigs on the cluster. --remove also requires Alter.
 #[derive(Args)]
-#[command(group(ArgGroup::new("order").args(FLAGS_OF_ORDERS).multiple(true).requires("ids")))]
+#[command(group(ArgGroup::new("order").args(REQUEST_FLAGS).multiple(true).requires("ids")))]
 #[command(after_help = "\
 Exit codes:
   0  the drain started; with --wait, it completed
@@ -72,7 +72,7 @@ impl DrainArgs {
 
     async fn show(&self, client: &KafkaClient) -> Result<(), String> {
         let report = self.plan(client, &[]).await?;
-        match BalancingOrders::of_report(&report).draining.as_slice() {
+        match BalancingRequests::of_report(&report).draining.as_slice() {
             [] => {
                 self.shared.say("No broker is draining");
                 self.shared.print_if_json(&report);
@@ -86,7 +86,7 @@ impl DrainArgs {
     }
 
     async fn cancel(&self, client: &KafkaClient) -> Result<(), String> {
-        let draining = BalancingOrders::of_report(&self.plan(client, &[]).await?).draining;
+        let draining = BalancingRequests::of_report(&self.plan(client, &[]).await?).draining;
         let ended = Vec::from_iter(draining.iter().copied().filter(|id| self.ids.contains(id)));
         if ended.is_empty() {
             let (asked, draining) = (subject(&self.ids), named("broker", &draining));

@@ -1,4 +1,4 @@
-//! `ottla encryption`: how far topics are encrypted, and the orders that change their keys.
+//! `ottla encryption`: how far topics are encrypted, and the jobs that change their keys.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -8,12 +8,12 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::erase::PRICE_OF_RETIRING;
-use super::orders::{OrderArgs, exit_code};
+use super::jobs::{JobArgs, exit_code};
 use super::output::{confirm, print_json, print_table, warn_of_silent};
 use super::streaming::run_stream;
 use super::{print_error, print_line};
 use ottla_admin::Gathered;
-use ottla_admin::orders::{NodeKeys, OrderAction, TierRootKey, TopicEncryption};
+use ottla_admin::jobs::{JobAction, NodeKeys, TierRootKey, TopicEncryption};
 use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_tools::receipt::root_keys;
@@ -45,7 +45,7 @@ pub(super) struct EncryptionArgs {
     verb: Option<EncryptionVerb>,
 
     #[command(flatten)]
-    shared: OrderArgs,
+    shared: JobArgs,
 }
 
 #[derive(Subcommand)]
@@ -90,14 +90,14 @@ impl EncryptionArgs {
                     print_line(ottla_encryption::new_root_key());
                     return Ok(ExitCode::SUCCESS);
                 }
-                Some(EncryptionVerb::Rotate { topic }) => (OrderAction::Rotate, topic.as_str(), None),
+                Some(EncryptionVerb::Rotate { topic }) => (JobAction::Rotate, topic.as_str(), None),
                 Some(EncryptionVerb::RotateRoot { restarted }) => {
                     return self.rotate_root(&self.shared.connect(&env).await?, *restarted).await;
                 }
                 Some(EncryptionVerb::Retire { topic: Some(topic), .. }) => {
-                    (OrderAction::Retire, topic.as_str(), Some(PRICE_OF_RETIRING))
+                    (JobAction::Retire, topic.as_str(), Some(PRICE_OF_RETIRING))
                 }
-                Some(EncryptionVerb::Retire { .. }) => (OrderAction::RetireDeleted, "", Some(PRICE_OF_DELETED)),
+                Some(EncryptionVerb::Retire { .. }) => (JobAction::RetireDeleted, "", Some(PRICE_OF_DELETED)),
             };
             let client = self.shared.connect(&env).await?;
             let found = if topic.is_empty() { None } else { Some(client.metadata(Some(&[topic])).await?) };
@@ -115,10 +115,10 @@ impl EncryptionArgs {
         })
     }
 
-    /// A node whose source was not changed reports the order too, with the old key.
+    /// A node whose source was not changed reports the job too, with the old key.
     async fn rotate_root(&self, client: &KafkaClient, is_restarted: bool) -> Result<ExitCode, String> {
         let before = client.keys().await?.answers;
-        let receipt = self.shared.give(client, OrderAction::RotateRoot, "", &[]).await?;
+        let receipt = self.shared.give(client, JobAction::RotateRoot, "", &[]).await?;
         let roots = root_keys(&receipt.order);
         let is_same = before.iter().all(|(_, keys)| roots.contains(keys.root.as_str()));
         if receipt.is_complete && is_same && !is_restarted {

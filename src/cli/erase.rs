@@ -5,17 +5,17 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
 
-use super::orders::{OrderArgs, exit_code};
+use super::jobs::{JobArgs, exit_code};
 use super::output::{confirm, print_json, print_table};
 use super::streaming::run_stream;
 use super::{print_error, read_text};
-use ottla_admin::orders::OrderPageInquiry;
-use ottla_admin::orders::{ORDER_KEYS_MAX, OrderAction};
+use ottla_admin::jobs::JobPageInquiry;
+use ottla_admin::jobs::{JOB_KEYS_MAX, JobAction};
 use ottla_base::phrases::{counted, grouped};
 use ottla_base::timestamps::timestamp_text;
 use ottla_client::KafkaClient;
-use ottla_client::facts::all_orders;
-use ottla_tools::receipt::{Receipt, order_text};
+use ottla_client::facts::all_jobs;
+use ottla_tools::receipt::{Receipt, job_text};
 
 /// What it costs to retire the keys of a topic.
 pub(super) const PRICE_OF_RETIRING: &str = "Retiring re-encrypts the whole topic with a new key and destroys the \
@@ -83,7 +83,7 @@ pub(super) struct EraseArgs {
     list: bool,
 
     #[command(flatten)]
-    shared: OrderArgs,
+    shared: JobArgs,
 }
 
 impl EraseArgs {
@@ -101,12 +101,12 @@ impl EraseArgs {
 
     async fn erase(&self, client: &KafkaClient, topic: &str, keys: &[Vec<u8>]) -> Result<Receipt, String> {
         if !self.retire_keys {
-            return self.shared.give(client, OrderAction::Erase, topic, keys).await;
+            return self.shared.give(client, JobAction::Erase, topic, keys).await;
         }
         print_error(PRICE_OF_RETIRING);
         let (count, cluster) = (counted(keys.len(), "key"), self.shared.client.cluster_name());
         confirm(&format!("Erase {count} from {topic} in {cluster}, and retire its encryption keys?"), self.shared.yes)?;
-        self.shared.give(client, OrderAction::EraseAndRetire, topic, keys).await
+        self.shared.give(client, JobAction::EraseAndRetire, topic, keys).await
     }
 
     /// Sorted, each once. No error repeats a key, since errors end up in logs.
@@ -129,8 +129,8 @@ impl EraseArgs {
         keys.dedup();
         match keys.len() {
             0 if self.topic.is_some() => Err("--keys-file: the file contains no keys; nothing was changed".into()),
-            count if count > ORDER_KEYS_MAX => {
-                let most = grouped(ORDER_KEYS_MAX as u64);
+            count if count > JOB_KEYS_MAX => {
+                let most = grouped(JOB_KEYS_MAX as u64);
                 Err(format!("a job accepts at most {most} keys; nothing was changed. Split the file"))
             }
             _ => Ok(keys),
@@ -138,11 +138,11 @@ impl EraseArgs {
     }
 
     async fn print_list(&self, client: &KafkaClient) -> Result<(), String> {
-        let list = all_orders(client, OrderPageInquiry { with_hashes: self.shared.json, ..Default::default() }).await?;
+        let list = all_jobs(client, JobPageInquiry { with_hashes: self.shared.json, ..Default::default() }).await?;
         let receipts: Vec<_> = list.orders.into_iter().map(|it| Receipt::new(list.cluster_id.clone(), it)).collect();
-        let row = |Receipt { order, is_complete, .. }: &Receipt| {
+        let row = |Receipt { order: job, is_complete, .. }: &Receipt| {
             let state = if *is_complete { "complete" } else { "not complete" };
-            vec![order.id.to_string(), timestamp_text(order.given_ms), state.to_owned(), order_text(order)]
+            vec![job.id.to_string(), timestamp_text(job.given_ms), state.to_owned(), job_text(job)]
         };
         match self.shared.json {
             true => print_json(&receipts),

@@ -1,4 +1,4 @@
-//! `ottla fault`: sends one order to the port of faults of `ottla dev`, and prints the answer.
+//! `ottla fault`: sends one fault to the port of faults of `ottla dev`, and prints the answer.
 
 use std::process::ExitCode;
 use std::time::Duration;
@@ -14,7 +14,7 @@ use ottla_dev::FAULTS_PORT;
 use ottla_peer::web::{WebRequest, send_json};
 use ottla_security::web_access::WebAccess;
 
-/// Longer than `ottla dev` waits for the effects of an order, so that its reason arrives.
+/// Longer than `ottla dev` waits for the effects of a fault, so that its reason arrives.
 const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Inject faults into an `ottla dev` cluster to test an application.
@@ -39,7 +39,7 @@ pub(super) struct FaultArgs {
     json: bool,
 
     #[command(subcommand)]
-    order: FaultVerb,
+    action: FaultVerb,
 }
 
 #[derive(Subcommand)]
@@ -119,7 +119,7 @@ impl FaultArgs {
             || environment().into_iter().find(|(name, url)| name == "OTTLA_FAULTS_URL" && !url.is_empty());
         let base = self.url.clone().or_else(|| Some(of_variable()?.1));
         let base = base.unwrap_or_else(|| format!("http://127.0.0.1:{FAULTS_PORT}"));
-        let (route, body) = self.order.request();
+        let (route, body) = self.action.request();
         let (url, body) =
             (format!("{}/faults{route}", base.trim().trim_end_matches('/')), body.map(|it| it.to_string()));
         run_client(async |env| {

@@ -26,6 +26,7 @@ const RENAMED_TARGETS: &[(&str, &str)] = &[
     ("ottla_http", "ottla_monitoring"),
     ("ottla_facts", "ottla_admin"),
     ("ottla_api::inquiries", "ottla_api::admin"),
+    ("ottla_api::order_archive", "ottla_api::job_archive"),
     ("ottla_packs", "ottla_tier_format"),
     ("ottla_bucket", "ottla_tier_store"),
 ];

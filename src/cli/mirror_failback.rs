@@ -9,7 +9,7 @@ use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::time::Duration;
 
-use super::mirror_orders::MirrorCommand;
+use super::mirror_commands::MirrorInvocation;
 use ottla_admin::mirror_findings::MirrorTrouble;
 use ottla_admin::mirrors::MirrorAction;
 use ottla_base::phrases::{counted, time_span};
@@ -18,7 +18,7 @@ use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, sav
 const GOES_ON: &str =
     "The topics stay read-only until you rerun --failback. To make them writable as they are, use --stop --force";
 
-impl MirrorCommand<'_> {
+impl MirrorInvocation<'_> {
     pub(super) async fn fail_back(&self, file: Option<&Path>, timeout: Duration) -> Result<(), String> {
         let topics = BTreeSet::from_iter(self.give(MirrorAction::FailBack(self.choice.patterns.clone())).await?);
         let (env, chosen, mut reason) = (self.client.env(), (self.name, &topics), String::new());

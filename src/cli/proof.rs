@@ -16,7 +16,7 @@ use super::{print_line, read_text, refuse};
 use ottla_base::env::Env;
 use ottla_base::phrases::{counted, grouped, printable};
 use ottla_offline::{ErasureClaim, Proof};
-use ottla_tools::receipt::{Receipt, order_text};
+use ottla_tools::receipt::{Receipt, job_text};
 
 const NOTHING_FOUND: &str = "no batch of the topic was found, so nothing was checked. Specify the data directories or \
     backup of a broker that hosts the topic";
@@ -102,7 +102,7 @@ impl ProofRequest<'_> {
             }));
             return code;
         }
-        print_line(format_args!("Job {}: {}.", receipt.order.id, order_text(&receipt.order)));
+        print_line(format_args!("Job {}: {}.", receipt.order.id, job_text(&receipt.order)));
         let of_disks = disks.map(|proof| summary(proof, "log", "batches"));
         print_line(format_args!("Directories: {}", of_disks.as_deref().unwrap_or("not checked, none specified")));
         let of_tier = tier.map(|proof| summary(proof, "pack", "runs"));

@@ -10,10 +10,10 @@ use super::client::{ClientArgs, run_client};
 use super::offline_keys::{KeyRingArgs, LoadConfig};
 use super::progress::with_progress;
 use super::{print_error, print_line, refuse};
-use ottla_admin::orders::OrderPageInquiry;
+use ottla_admin::jobs::JobPageInquiry;
 use ottla_client::KafkaClient;
-use ottla_client::facts::all_orders;
-use ottla_offline::{TopicBackup, leave_out_order};
+use ottla_client::facts::all_jobs;
+use ottla_offline::{TopicBackup, apply_job};
 use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 
 /// Restore one topic and its consumer group offsets from backups into a running cluster.
@@ -110,18 +110,20 @@ impl RestoreTopic {
     }
 }
 
-/// The restored topic gets a new id, to which the cluster's orders do not apply. `names` are the old and the new one.
+/// The restored topic gets a new id, to which the cluster's jobs do not apply. `names` are the old and the new one.
 async fn leave_out_erased(client: &KafkaClient, backup: &mut TopicBackup, names: [&str; 2]) -> Result<(), String> {
     let topics: Vec<String> = names.into_iter().map(String::from).chain([backup.id.to_string()]).collect();
-    let list =
-        match all_orders(client, OrderPageInquiry { topics: topics.clone(), with_hashes: true, ..Default::default() })
-            .await
-        {
-            Err(error) if error.lacks_facts() => return Ok(()),
-            answer => answer?,
-        };
-    for order in list.orders.iter().filter(|order| topics.contains(&order.topic) || topics.contains(&order.topic_id)) {
-        leave_out_order(backup, &list.cluster_id, order)?;
+    let list = match all_jobs(
+        client,
+        JobPageInquiry { topics: topics.clone(), with_hashes: true, ..Default::default() },
+    )
+    .await
+    {
+        Err(error) if error.lacks_facts() => return Ok(()),
+        answer => answer?,
+    };
+    for job in list.orders.iter().filter(|job| topics.contains(&job.topic) || topics.contains(&job.topic_id)) {
+        apply_job(backup, &list.cluster_id, job)?;
     }
     Ok(())
 }

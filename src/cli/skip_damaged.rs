@@ -51,8 +51,8 @@ impl SkipDamagedArgs {
         run_command(async |env| {
             let client = self.client.connect(&env).await?;
             let (topic, partition) = (&self.topic, self.partition);
-            let order = SkipDamaged { topic: topic.clone(), partition, is_forced: self.force };
-            let skipped = client.ask(Destination::Leader(topic, partition), &order).await.map_err(|error| {
+            let request = SkipDamaged { topic: topic.clone(), partition, is_forced: self.force };
+            let skipped = client.ask(Destination::Leader(topic, partition), &request).await.map_err(|error| {
                 let reason = match error {
                     ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => {
                         format!("{} ({})", refusal.message, refusal.code.name())

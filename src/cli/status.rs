@@ -13,7 +13,7 @@ use ottla_admin::nodes::QuorumFacts;
 use ottla_admin::upgrade::UpgradeStatus;
 use ottla_base::phrases::{byte_size, counted, grouped, printable, time_span};
 use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, StatusSource, TierOverview, disk_state};
-use ottla_tools::balancing::BalancingOrders;
+use ottla_tools::balancing::BalancingRequests;
 use ottla_tools::upgrade;
 
 /// Show the cluster's health, nodes, disks and controller quorum.
@@ -54,11 +54,11 @@ pub(super) struct StatusArgs {
 }
 
 #[derive(Serialize)]
-struct StatusWithOrders<'a> {
+struct StatusWithBalancing<'a> {
     #[serde(flatten)]
     status: &'a ClusterStatus,
     /// `None` if the client may not see the settings of the cluster.
-    balancing: Option<BalancingOrders>,
+    balancing: Option<BalancingRequests>,
     #[serde(skip_serializing_if = "Option::is_none")]
     tier: Option<TierOverview>,
     /// `None` without Describe on the cluster, or if no broker runs version 0.2 or later.
@@ -86,11 +86,11 @@ impl StatusArgs {
                 None => tier.ok().filter(|tier| !tier.is_empty()),
             };
             let orders = match status.source {
-                StatusSource::Facts => BalancingOrders::of_settings(&client).await,
+                StatusSource::Facts => BalancingRequests::of_settings(&client).await,
                 _ => None,
             };
             if self.json {
-                print_json(&StatusWithOrders { status: &status, balancing: orders, tier, upgrade })
+                print_json(&StatusWithBalancing { status: &status, balancing: orders, tier, upgrade })
             } else {
                 print_status(&status, orders, upgrade.as_ref());
                 tier.iter().for_each(|tier| print_tier(tier, topic));
@@ -106,7 +106,7 @@ impl StatusArgs {
     }
 }
 
-fn print_status(status: &ClusterStatus, orders: Option<BalancingOrders>, upgrade: Option<&UpgradeStatus>) {
+fn print_status(status: &ClusterStatus, orders: Option<BalancingRequests>, upgrade: Option<&UpgradeStatus>) {
     if status.problems.is_empty() {
         print_line(format_args!("{}.", status.sentence));
     }

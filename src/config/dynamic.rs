@@ -77,7 +77,7 @@ impl Config {
             refuse_any(values, &of_one_broker, why)?;
         }
         if scope == DynamicScope::Broker {
-            startup::misplaced_orders(|key| values.contains_key(key)).into_iter().next().map_or(Ok(()), Err)?;
+            startup::misplaced_requests(|key| values.contains_key(key)).into_iter().next().map_or(Ok(()), Err)?;
         }
         self.check_listeners(values)?;
         let next = match scope {

@@ -183,7 +183,7 @@ impl Config {
         let mut config = Config { layers, broker, later, listeners: Arc::from([]), found: Arc::new(found) };
         let mut problems = startup::refusals(&config.broker);
         problems.extend(config.check_tier_defaults().err());
-        problems.extend(startup::misplaced_orders(|key| config.is_set(key)));
+        problems.extend(startup::misplaced_requests(|key| config.is_set(key)));
         let listeners = listeners::resolve(&config.broker, &|key: &str| config.is_set(key));
         match listeners {
             Ok(listeners) => {

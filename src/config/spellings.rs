@@ -127,7 +127,7 @@ fn every_spelling_and_every_source_give_the_same_value() {
     let plain = in_force(Sources::default()).unwrap();
     let mut defaults = Vec::new();
     for row in BROKER_ROWS.iter().filter(|row| row.name != "config.providers") {
-        if let [refusal] = &super::startup::misplaced_orders(|key| key == row.name)[..] {
+        if let [refusal] = &super::startup::misplaced_requests(|key| key == row.name)[..] {
             let given = in_force(SOURCES[0].1(row.name, row.default.unwrap_or_default()));
             assert!(given.is_err_and(|why| why.contains(refusal)), "{} is an order, and no start takes it", row.name);
             continue;

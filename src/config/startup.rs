@@ -34,7 +34,7 @@ pub fn refusals(broker: &BrokerSettings) -> Vec<String> {
 }
 
 /// Refuses those of the `given` settings that are orders to the controller: it reads only the cluster's own settings.
-pub fn misplaced_orders(given: impl Fn(&str) -> bool) -> Vec<String> {
+pub fn misplaced_requests(given: impl Fn(&str) -> bool) -> Vec<String> {
     let orders = [
         ("ottla.drain.brokers", "drain"),
         ("ottla.balance.once", "balance"),

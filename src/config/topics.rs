@@ -12,7 +12,7 @@ use super::schema_settings::SubjectStrategy;
 use super::startup::{NO_ROOT_KEY, lag_conflict};
 use super::table::{SettingRow, TOPIC_ROWS, TopicSettings, topic_row};
 use super::value::{SettingType, Valid};
-use ottla_base::ids::{ORDER_ARCHIVE_TOPIC, internal_topics};
+use ottla_base::ids::{JOB_ARCHIVE_TOPIC, internal_topics};
 
 impl Config {
     /// The settings of a topic with these values of its own, over the defaults that the broker gives.
@@ -26,7 +26,7 @@ impl Config {
 
     /// True for the topics that the broker itself writes: the internal ones, the order archive and the registry's.
     pub fn is_own_topic(&self, name: &str) -> bool {
-        internal_topics::is_internal(name) || name == ORDER_ARCHIVE_TOPIC || name == self.broker().ottla_registry_topic
+        internal_topics::is_internal(name) || name == JOB_ARCHIVE_TOPIC || name == self.broker().ottla_registry_topic
     }
 
     /// Checks all values that a topic will have of its own; the error is Kafka's sentence for INVALID_CONFIG.

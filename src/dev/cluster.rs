@@ -1,6 +1,6 @@
 //! The nodes of a throw-away cluster, and the faults that concern a whole node or a leader.
 //!
-//! Invariants: one order is carried out at a time. It returns when every running node shows its effect, as far as the
+//! Invariants: one fault is carried out at a time. It returns when every running node shows its effect, as far as the
 //! cluster has a majority to agree on it, so that a test needs no wait of its own.
 
 use std::sync::Arc;
@@ -56,18 +56,18 @@ pub(crate) struct DevNodeState {
     disk_full: bool,
 }
 
-/// Why an order has no effect; a sentence for the user.
+/// Why a fault has no effect; a sentence for the user.
 #[derive(Debug)]
-pub(crate) enum OrderRefusal {
+pub(crate) enum FaultRejection {
     /// It is wrong, or impossible as the cluster is.
     Invalid(String),
     Failed(String),
 }
 
-impl From<OrderRefusal> for String {
-    fn from(refusal: OrderRefusal) -> String {
+impl From<FaultRejection> for String {
+    fn from(refusal: FaultRejection) -> String {
         match refusal {
-            OrderRefusal::Invalid(why) | OrderRefusal::Failed(why) => why,
+            FaultRejection::Invalid(why) | FaultRejection::Failed(why) => why,
         }
     }
 }
@@ -92,15 +92,17 @@ impl DevCluster {
     }
 
     /// The id of a node of this cluster.
-    pub(crate) fn node(&self, id: i32) -> Result<BrokerId, OrderRefusal> {
+    pub(crate) fn node(&self, id: i32) -> Result<BrokerId, FaultRejection> {
         match usize::try_from(id) {
             Ok(number) if (1..=self.size).contains(&number) => Ok(BrokerId(id)),
-            _ if self.size == 1 => Err(OrderRefusal::Invalid(format!("node {id} does not exist: the only node is 1"))),
-            _ => Err(OrderRefusal::Invalid(format!("node {id} does not exist: the nodes are 1 to {}", self.size))),
+            _ if self.size == 1 => {
+                Err(FaultRejection::Invalid(format!("node {id} does not exist: the only node is 1")))
+            }
+            _ => Err(FaultRejection::Invalid(format!("node {id} does not exist: the nodes are 1 to {}", self.size))),
         }
     }
 
-    /// Waits for the order before.
+    /// Waits for the fault before.
     pub(crate) async fn nodes(&self) -> MutexGuard<'_, DevNodes> {
         self.nodes.lock().await
     }
@@ -157,11 +159,11 @@ impl DevNodes {
     }
 
     /// Starts this node or all, unless they run. Returns when they are in sync, or at once if no majority runs.
-    pub(crate) async fn start(&mut self, only: Option<BrokerId>) -> Result<(), OrderRefusal> {
+    pub(crate) async fn start(&mut self, only: Option<BrokerId>) -> Result<(), FaultRejection> {
         for node in self.nodes.iter_mut().filter(|node| node.is_meant(only) && !node.is_running()) {
             let loaded = Loaded { config: node.config.clone(), warnings: Vec::new() };
             let start = Start { loaded, cluster_id: Some(self.cluster_id.clone()), announce: false };
-            node.run = Some(NodeRun::begin(&self.env, start, node.links.clone()).map_err(OrderRefusal::Failed)?);
+            node.run = Some(NodeRun::begin(&self.env, start, node.links.clone()).map_err(FaultRejection::Failed)?);
         }
         if !self.has_majority() {
             return Ok(());
@@ -171,7 +173,7 @@ impl DevNodes {
         self.until("the nodes are ready", || (failure().is_some() || are_ready()).then_some(())).await?;
         if let Some((id, why)) = failure() {
             self.nodes.iter_mut().filter(|node| !node.is_running()).for_each(|node| node.run = None);
-            return Err(OrderRefusal::Failed(format!("node {id}: {why}")));
+            return Err(FaultRejection::Failed(format!("node {id}: {why}")));
         }
         // A node with a full disk copies no records.
         let healthy = self.nodes.iter().filter(|node| node.is_running() && !node.is_disk_full());
@@ -183,7 +185,7 @@ impl DevNodes {
     }
 
     /// Stops a node, if it runs. Returns when its partitions have other leaders, or at once if no majority is left.
-    pub(crate) async fn stop(&mut self, id: BrokerId, ending: NodeEnding) -> Result<(), OrderRefusal> {
+    pub(crate) async fn stop(&mut self, id: BrokerId, ending: NodeEnding) -> Result<(), FaultRejection> {
         for node in self.nodes.iter_mut().filter(|node| node.id == id) {
             if let Some(run) = &node.run {
                 run.end(ending);
@@ -210,16 +212,16 @@ impl DevNodes {
         topic: &str,
         index: PartitionIndex,
         to: Option<BrokerId>,
-    ) -> Result<BrokerId, OrderRefusal> {
+    ) -> Result<BrokerId, FaultRejection> {
         if !self.has_majority() {
-            return Err(OrderRefusal::Invalid("cannot move a leader unless a majority of nodes is running".into()));
+            return Err(FaultRejection::Invalid("cannot move a leader unless a majority of nodes is running".into()));
         }
         let controller = self.controller().await?;
         let (metadata, name) = (&controller.metadata, format!("{topic}-{index}"));
         let registered = |image: &ClusterImage| image.topics.by_name(topic)?.partition(index).cloned();
         let partition = registered(&metadata.image());
-        let partition = partition.ok_or_else(|| OrderRefusal::Invalid(format!("partition {name} does not exist")))?;
-        let leader = next_leader(&partition, to).map_err(|why| OrderRefusal::Invalid(format!("{name}: {why}")))?;
+        let partition = partition.ok_or_else(|| FaultRejection::Invalid(format!("partition {name} does not exist")))?;
+        let leader = next_leader(&partition, to).map_err(|why| FaultRejection::Invalid(format!("{name}: {why}")))?;
         let others = partition.replicas.iter().copied().filter(|id| *id != leader);
         let target = Some(std::iter::once(leader).chain(others).collect());
         let moved = async {
@@ -228,9 +230,9 @@ impl DevNodes {
             metadata.elect_leaders(Election::Preferred, Some(vec![(topic.to_owned(), index)])).await
         };
         let moved = self.env.timeout(TIMEOUT, moved).await.ok_or_else(|| late(&format!("{name} has moved")))?;
-        moved.map_err(|refused| OrderRefusal::Failed(format!("{name}: {refused}")))?;
+        moved.map_err(|refused| FaultRejection::Failed(format!("{name}: {refused}")))?;
         if registered(&metadata.image()).and_then(|partition| partition.leader) != Some(leader) {
-            return Err(OrderRefusal::Failed(format!("{name}: the controller did not elect node {leader}")));
+            return Err(FaultRejection::Failed(format!("{name}: the controller did not elect node {leader}")));
         }
         self.catch_up_with(&controller).await.map(|()| leader)
     }
@@ -249,19 +251,19 @@ impl DevNodes {
     }
 
     /// The services of the active controller.
-    async fn controller(&self) -> Result<Arc<Services>, OrderRefusal> {
+    async fn controller(&self) -> Result<Arc<Services>, FaultRejection> {
         let active = || self.runs().filter_map(NodeRun::services).find(|services| services.metadata.is_active());
         self.until("a controller is elected", active).await
     }
 
     /// Waits until every running node acts on what `controller` has decided so far.
-    async fn catch_up_with(&self, controller: &Services) -> Result<(), OrderRefusal> {
+    async fn catch_up_with(&self, controller: &Services) -> Result<(), FaultRejection> {
         let decided = controller.metadata.image().index.next_offset;
         self.until_shown("all nodes have the metadata", |image| image.index.next_offset >= decided).await
     }
 
     /// Waits until the metadata of every running node `shows` something, and its partitions have their roles.
-    async fn until_shown(&self, what: &str, shows: impl Fn(&ClusterImage) -> bool) -> Result<(), OrderRefusal> {
+    async fn until_shown(&self, what: &str, shows: impl Fn(&ClusterImage) -> bool) -> Result<(), FaultRejection> {
         let has_shown = |services: Arc<Services>| {
             let image = services.metadata.image();
             services.partitions.reconciled() >= image.index.next_offset && shows(&image)
@@ -269,7 +271,7 @@ impl DevNodes {
         self.until(what, || self.runs().filter_map(NodeRun::services).all(&has_shown).then_some(())).await
     }
 
-    async fn until<T>(&self, what: &str, look: impl Fn() -> Option<T>) -> Result<T, OrderRefusal> {
+    async fn until<T>(&self, what: &str, look: impl Fn() -> Option<T>) -> Result<T, FaultRejection> {
         let began = self.env.now();
         loop {
             match (look(), self.env.now() - began) {
@@ -295,8 +297,8 @@ impl DevNode {
     }
 }
 
-fn late(what: &str) -> OrderRefusal {
-    OrderRefusal::Failed(format!("timed out after {} s waiting until {what}", TIMEOUT.as_secs()))
+fn late(what: &str) -> FaultRejection {
+    FaultRejection::Failed(format!("timed out after {} s waiting until {what}", TIMEOUT.as_secs()))
 }
 
 /// True if `nodes` are unfenced, and in the ISR of each of their partitions that has a leader.

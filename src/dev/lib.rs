@@ -15,8 +15,8 @@
 
 mod cluster;
 mod directory;
+mod faults;
 mod node;
-mod orders;
 mod parent;
 mod plan;
 mod routes;

@@ -1,15 +1,15 @@
 //! The port of faults: JSON over HTTP below `/faults`.
 //!
-//! Invariants: a request of a web page is refused, also under a name that was pointed at this machine. An order goes on
+//! Invariants: a request of a web page is refused, also under a name that was pointed at this machine. A fault goes on
 //! when its caller stops waiting.
 
 use std::sync::Arc;
 
 use serde_json::{Value, json};
 
-use crate::cluster::{DevCluster, DevNodes, OrderRefusal};
+use crate::cluster::{DevCluster, DevNodes, FaultRejection};
+use crate::faults::{LeaderFaultSpec, NodeFaultSpec, RequestFaultSpec, ShownFault, StopFaultSpec, parse};
 use crate::node::NodeEnding;
-use crate::orders::{LeaderOrder, NodeOrder, RequestOrder, ShownFault, StopOrder, parse};
 use ottla_api::faults::REQUEST_FAULTS_MAX;
 use ottla_base::env::{BoxFuture, Env, Listener};
 use ottla_web::{PlainRequest, WebResponse};
@@ -37,43 +37,43 @@ async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebRespo
     let Ok(body) = request.body.whole(|_| 0).await else {
         return refusal(400, &format!("the request body is truncated or larger than {BODY_BYTES_MAX} bytes"));
     };
-    let order = match (request.method.as_str(), &Vec::from_iter(request.path.iter().map(String::as_str))[..]) {
+    let action = match (request.method.as_str(), &Vec::from_iter(request.path.iter().map(String::as_str))[..]) {
         ("GET", [] | ["faults"]) => return respond(200, &state(&cluster, &*cluster.nodes().await)),
         ("DELETE", ["faults"]) => "clear",
-        ("POST", ["faults", order]) => order,
+        ("POST", ["faults", action]) => action,
         _ => "",
     };
-    match carry_out(&cluster, order, &body).await {
+    match carry_out(&cluster, action, &body).await {
         Ok(Some(answer)) => respond(200, &answer),
         Ok(None) => refusal(404, &format!("unknown route; the routes are {ROUTES}")),
-        Err(OrderRefusal::Invalid(why)) => refusal(400, &why),
-        Err(OrderRefusal::Failed(why)) => refusal(503, &why),
+        Err(FaultRejection::Invalid(why)) => refusal(400, &why),
+        Err(FaultRejection::Failed(why)) => refusal(503, &why),
     }
 }
 
-/// `None` if there is no such order.
-async fn carry_out(cluster: &DevCluster, order: &str, body: &[u8]) -> Result<Option<Value>, OrderRefusal> {
-    if matches!(order, "error" | "delay" | "drop") {
-        let added = cluster.faults().add(parse::<RequestOrder>(body)?.fault(order, cluster)?);
-        let full = || OrderRefusal::Invalid(format!("{REQUEST_FAULTS_MAX} faults are pending: clear them first"));
+/// `None` if there is no such fault.
+async fn carry_out(cluster: &DevCluster, action: &str, body: &[u8]) -> Result<Option<Value>, FaultRejection> {
+    if matches!(action, "error" | "delay" | "drop") {
+        let added = cluster.faults().add(parse::<RequestFaultSpec>(body)?.fault(action, cluster)?);
+        let full = || FaultRejection::Invalid(format!("{REQUEST_FAULTS_MAX} faults are pending: clear them first"));
         return Ok(Some(json!(ShownFault::from(added.ok_or_else(full)?))));
     }
     let node = |id: Option<i32>| id.map(|id| cluster.node(id)).transpose();
     let mut nodes = cluster.nodes().await;
-    match order {
+    match action {
         "move-leader" => {
-            let order: LeaderOrder = parse(body)?;
-            let leader = nodes.move_leader(&order.topic, order.partition.unwrap_or(0), node(order.node)?).await?;
+            let action: LeaderFaultSpec = parse(body)?;
+            let leader = nodes.move_leader(&action.topic, action.partition.unwrap_or(0), node(action.node)?).await?;
             return Ok(Some(json!({ "leader": leader.0 })));
         }
         "stop-node" => {
-            let order: StopOrder = parse(body)?;
-            let ending = if order.abrupt == Some(true) { NodeEnding::Abrupt } else { NodeEnding::Controlled };
-            nodes.stop(cluster.node(order.node)?, ending).await?;
+            let action: StopFaultSpec = parse(body)?;
+            let ending = if action.abrupt == Some(true) { NodeEnding::Abrupt } else { NodeEnding::Controlled };
+            nodes.stop(cluster.node(action.node)?, ending).await?;
         }
-        "start-node" => nodes.start(node(parse::<NodeOrder>(body)?.node)?).await?,
-        "fill-disk" => nodes.fill_disks(node(parse::<NodeOrder>(body)?.node)?, true),
-        "free-disk" => nodes.fill_disks(node(parse::<NodeOrder>(body)?.node)?, false),
+        "start-node" => nodes.start(node(parse::<NodeFaultSpec>(body)?.node)?).await?,
+        "fill-disk" => nodes.fill_disks(node(parse::<NodeFaultSpec>(body)?.node)?, true),
+        "free-disk" => nodes.fill_disks(node(parse::<NodeFaultSpec>(body)?.node)?, false),
         "clear" => {
             cluster.faults().clear();
             nodes.fill_disks(None, false);

@@ -1,6 +1,6 @@
 //! What follows the passes: the purge, the changes of the key ring, and the reports to the controller.
 //!
-//! Invariant: an order that erases or retires is not reported while a data directory is offline, or has a log of its
+//! Invariant: a job that erases or retires is not reported while a data directory is offline, or has a log of its
 //! topic that no partition uses: the records may be there.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,7 +14,7 @@ use ottla_base::ids::{KafkaUuid, TopicId};
 use ottla_config::Config;
 use ottla_encryption::KeyError;
 use ottla_metadata::maintenance_broker;
-use ottla_metadata::{ClusterImage, Metadata, Order, OrderKind, OrderState, OrderWork, awaited_by, earlier_ids};
+use ottla_metadata::{ClusterImage, Job, JobKind, JobState, JobWork, Metadata, awaited_by, earlier_ids};
 use ottla_partitions::Partitions;
 
 pub(crate) struct Duties {
@@ -23,12 +23,12 @@ pub(crate) struct Duties {
     is_broker: bool,
     has_tier: bool,
     partitions: Partitions,
-    /// The newest order that was looked at.
+    /// The newest job that was looked at.
     seen: u32,
-    /// The orders that this node has to carry out, and those that it has yet to report.
+    /// The jobs that this node has to carry out, and those that it has yet to report.
     owed: BTreeSet<u32>,
-    done: BTreeMap<u32, OrderWork>,
-    /// An order for which this broker has yet to report that there is no tier any more.
+    done: BTreeMap<u32, JobWork>,
+    /// A job for which this broker has yet to report that there is no tier any more.
     given_up: Option<u32>,
     /// After a failure, when to try again.
     retry_at: Instant,
@@ -73,38 +73,37 @@ impl Duties {
     }
 
     /// A broker that had left the cluster reports what was completed without it. A controller has only a key ring.
-    fn owes(&self, state: &OrderState) -> bool {
+    fn owes(&self, state: &JobState) -> bool {
         let node = self.partitions.node();
         let is_concerned = match self.is_broker {
             true => state.completed_ms.is_none() || state.order.brokers.contains(&node),
-            false => state.order.kind == OrderKind::RotateRoot,
+            false => state.order.kind == JobKind::RotateRoot,
         };
         is_concerned && !state.nodes.contains_key(&node)
     }
 
     async fn carry_out(&mut self, image: &ClusterImage, passes: &mut Passes) -> Result<(), String> {
         let owed = self.owed.iter().filter_map(|id| image.orders.by_id(*id)).map(|state| &*state.order);
-        let mut ready: Vec<(&Order, OrderWork)> =
-            owed.filter_map(|order| Some((order, self.work_in_logs(order)?))).collect();
-        let removes = |order: &Order| !matches!(order.kind, OrderKind::Rotate | OrderKind::RotateRoot);
+        let mut ready: Vec<(&Job, JobWork)> = owed.filter_map(|job| Some((job, self.work_in_logs(job)?))).collect();
+        let removes = |job: &Job| !matches!(job.kind, JobKind::Rotate | JobKind::RotateRoot);
         let mut topics = passes.finished();
-        for (order, _) in ready.iter().filter(|(order, _)| removes(order)) {
-            topics.extend(earlier_ids(&image.topics, &order.topic_name, order.topic).into_iter().chain([order.topic]));
+        for (job, _) in ready.iter().filter(|(job, _)| removes(job)) {
+            topics.extend(earlier_ids(&image.topics, &job.topic_name, job.topic).into_iter().chain([job.topic]));
         }
-        // An order that fails holds up no other.
+        // A job that fails holds up no other.
         let mut outcome = if topics.is_empty() { Ok(()) } else { self.purge(image, &topics).await };
         match outcome {
             Ok(()) => passes.note_purged(&topics),
-            Err(_) => ready.retain(|(order, _)| !removes(order)),
+            Err(_) => ready.retain(|(job, _)| !removes(job)),
         }
-        for (order, work) in ready {
-            match self.change_keys(image, order).await {
+        for (job, work) in ready {
+            match self.change_keys(image, job).await {
                 Ok(keys_destroyed) => {
                     let root = self.partitions.key_ring().map(|ring| ring.note().root).unwrap_or_default();
-                    self.owed.remove(&order.id);
-                    self.done.insert(order.id, OrderWork { keys_destroyed, root, ..work });
+                    self.owed.remove(&job.id);
+                    self.done.insert(job.id, JobWork { keys_destroyed, root, ..work });
                 }
-                Err(error) => outcome = Err(format!("job {}: {error}", order.id)),
+                Err(error) => outcome = Err(format!("job {}: {error}", job.id)),
             }
         }
         let (stuck, _) = self.partitions.log_dirs().offline();
@@ -116,19 +115,19 @@ impl Duties {
         outcome
     }
 
-    /// What the logs here have done of an order; `None` unless all are through.
-    fn work_in_logs(&self, order: &Order) -> Option<OrderWork> {
-        let (log_dirs, mut work) = (self.partitions.log_dirs(), OrderWork::default());
-        let has_unreached = || log_dirs.offline().0 > 0 || log_dirs.has_unclaimed(order.topic);
-        match order.kind {
+    /// What the logs here have done of a job; `None` unless all are through.
+    fn work_in_logs(&self, job: &Job) -> Option<JobWork> {
+        let (log_dirs, mut work) = (self.partitions.log_dirs(), JobWork::default());
+        let has_unreached = || log_dirs.offline().0 > 0 || log_dirs.has_unclaimed(job.topic);
+        match job.kind {
             // The reconciler has given the logs their keys.
-            OrderKind::Rotate | OrderKind::RotateRoot => return Some(work),
+            JobKind::Rotate | JobKind::RotateRoot => return Some(work),
             _ if has_unreached() => return None,
             _ => {}
         }
-        for partition in self.partitions.of_topic(order.topic) {
-            let progress = partition.rewritten().filter(|progress| progress.reached.order >= order.id)?;
-            work.records_removed += progress.removed.get(&order.id).copied().unwrap_or(0);
+        for partition in self.partitions.of_topic(job.topic) {
+            let progress = partition.rewritten().filter(|progress| progress.reached.order >= job.id)?;
+            work.records_removed += progress.removed.get(&job.id).copied().unwrap_or(0);
             work.places += 1;
         }
         Some(work)
@@ -149,22 +148,21 @@ impl Duties {
     }
 
     /// Returns the ids of the keys that are destroyed.
-    async fn change_keys(&self, image: &ClusterImage, order: &Order) -> Result<Vec<u64>, KeyError> {
+    async fn change_keys(&self, image: &ClusterImage, job: &Job) -> Result<Vec<u64>, KeyError> {
         let Some(ring) = self.partitions.key_ring().cloned() else { return Ok(Vec::new()) };
-        let retired = match order.kind {
-            OrderKind::Erase | OrderKind::Rotate => return Ok(Vec::new()),
-            OrderKind::RotateRoot => {
+        let retired = match job.kind {
+            JobKind::Erase | JobKind::Rotate => return Ok(Vec::new()),
+            JobKind::RotateRoot => {
                 let rewrap = move || ring.root().reload().and_then(|()| ring.rewrap());
                 return self.env.blocking(rewrap).await.map(|()| Vec::new());
             }
-            OrderKind::EraseAndRetire | OrderKind::Retire => {
+            JobKind::EraseAndRetire | JobKind::Retire => {
                 // The operator means a name, whose older backups may hold it under other ids.
-                let earlier = earlier_ids(&image.topics, &order.topic_name, order.topic);
-                earlier.into_iter().map(|topic| (topic, u32::MAX)).chain([(order.topic, order.id)]).collect()
+                let earlier = earlier_ids(&image.topics, &job.topic_name, job.topic);
+                earlier.into_iter().map(|topic| (topic, u32::MAX)).chain([(job.topic, job.id)]).collect()
             }
-            OrderKind::RetireDeleted => {
-                let deleted =
-                    ring.topics().into_iter().filter(|&KafkaUuid(id)| order.hashes.binary_search(&id).is_ok());
+            JobKind::RetireDeleted => {
+                let deleted = ring.topics().into_iter().filter(|&KafkaUuid(id)| job.hashes.binary_search(&id).is_ok());
                 deleted.map(|topic| (topic, u32::MAX)).collect()
             }
         };
@@ -176,31 +174,31 @@ impl Duties {
         let keeper = || maintenance_broker(&image.brokers);
         let is_due = !self.has_tier && ottla_metadata::has_bucket(image) && keeper() == Some(self.partitions.node());
         self.given_up = image.orders.open_in_tier().next().filter(|_| is_due).map(|state| state.order.id);
-        let Some(order) = self.given_up else { return };
-        let work = OrderWork { is_given_up: true, ..OrderWork::default() };
-        if let Err(error) = self.metadata.report_order_of_tier(order, work).await {
-            tracing::debug!(order, ?error, "cannot report a job to the controller, retrying");
+        let Some(job) = self.given_up else { return };
+        let work = JobWork { is_given_up: true, ..JobWork::default() };
+        if let Err(error) = self.metadata.report_order_of_tier(job, work).await {
+            tracing::debug!(order = job, ?error, "cannot report a job to the controller, retrying");
         }
     }
 
     async fn report(&mut self, image: &ClusterImage) {
-        // A report also completes an order that waited for a broker which has left since.
-        let is_overdue = |state: &&OrderState| {
+        // A report also completes a job that waited for a broker which has left since.
+        let is_overdue = |state: &&JobState| {
             state.nodes.contains_key(&self.partitions.node()) && awaited_by(state, image) == (Vec::new(), false)
         };
         for state in image.orders.open().filter(is_overdue) {
             self.done.entry(state.order.id).or_default();
         }
-        while let Some((&order, work)) = self.done.first_key_value() {
-            if let Err(error) = self.metadata.report_order(order, work.clone()).await {
-                tracing::debug!(order, ?error, "cannot report a job to the controller, retrying");
+        while let Some((&job, work)) = self.done.first_key_value() {
+            if let Err(error) = self.metadata.report_order(job, work.clone()).await {
+                tracing::debug!(order = job, ?error, "cannot report a job to the controller, retrying");
                 return;
             }
             if work.places > 0 || !work.root.is_empty() {
                 let (records_removed, keys_destroyed) = (work.records_removed, work.keys_destroyed.len());
-                tracing::info!(order, records_removed, keys_destroyed, "job completed on this node");
+                tracing::info!(order = job, records_removed, keys_destroyed, "job completed on this node");
             }
-            self.done.remove(&order);
+            self.done.remove(&job);
         }
     }
 }

@@ -1,5 +1,5 @@
 //! The background task that runs erasure and key jobs on one node, and encrypts a topic's existing records (decision
-//! 31). The code calls a job an *order*.
+//! 31). Exported fields and JSON keys call a job an *order*.
 //!
 //! In each iteration, `passes` gives a turn to every log that needs rewriting. Once all logs of a topic are rewritten,
 //! `duties` purges the data directories, removes retired keys from the key ring and reports the jobs to the controller.

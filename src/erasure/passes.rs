@@ -1,4 +1,4 @@
-//! The logs that need a pass. They take turns, so that a large one holds up no order of another topic.
+//! The logs that need a pass. They take turns, so that a large one holds up no job of another topic.
 //!
 //! Invariant: one step runs at a time, within `log.cleaner.io.max.bytes.per.second`.
 
@@ -15,7 +15,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::pacing::time_at_rate;
 use ottla_config::Config;
-use ottla_metadata::Orders;
+use ottla_metadata::Jobs;
 use ottla_partitions::{Partitions, RewriteTurn};
 
 /// The steps, of about a megabyte each, in one turn.
@@ -50,12 +50,12 @@ impl Passes {
     }
 
     /// Gives every log a turn. True if one can go on at once.
-    pub(crate) async fn take_turns(&mut self, orders: &Orders) -> bool {
+    pub(crate) async fn take_turns(&mut self, jobs: &Jobs) -> bool {
         self.more().now_or_never();
         let (now, mut has_more) = (self.env.now(), false);
         let due: Vec<_> = self.pending.iter().filter(|(_, from)| **from <= now).map(|(id, _)| *id).collect();
         for id in due {
-            match self.take_turn(id, orders).await {
+            match self.take_turn(id, jobs).await {
                 Some(RewriteTurn::Done) => {
                     self.pending.remove(&id);
                     self.unpurged.insert(id.topic);
@@ -69,7 +69,7 @@ impl Passes {
     }
 
     /// `None` after a failure.
-    async fn take_turn(&self, id: TopicIdPartition, orders: &Orders) -> Option<RewriteTurn> {
+    async fn take_turn(&self, id: TopicIdPartition, jobs: &Jobs) -> Option<RewriteTurn> {
         let Ok(partition) = self.partitions.hosted(id) else { return Some(RewriteTurn::Done) };
         let (env, rate) = (&self.env, self.config.load().broker().log_cleaner_io_max_bytes_per_second);
         let mut resumed = env.now();
@@ -78,7 +78,7 @@ impl Passes {
             resumed = env.now() + pause_after(worked, bytes, rate);
             env.sleep_until(resumed)
         };
-        let turn = partition.rewrite(orders, TURN_STEPS, pause).await;
+        let turn = partition.rewrite(jobs, TURN_STEPS, pause).await;
         let report = |why: &String| {
             tracing::error!(?partition, why, "cannot rewrite the log to erase or encrypt records, retrying");
         };

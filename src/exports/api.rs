@@ -67,7 +67,9 @@ pub mod endpoints {
 }
 
 pub mod faults {
-    pub use ottla_api::faults::{FaultEffect, OrderedFault, REQUEST_FAULTS_MAX, RequestFault, RequestFaults};
+    pub use ottla_api::faults::{
+        FaultEffect, InjectedFault as OrderedFault, REQUEST_FAULTS_MAX, RequestFault, RequestFaults,
+    };
 }
 
 pub mod features {

@@ -17,8 +17,8 @@ pub use ottla_client::{
 pub mod facts {
     pub use ottla_client::facts::{
         ClusterGrade, ClusterMirrors, ClusterProblem, ClusterRefusals, ClusterStatus, ConnectedClients, FrequentKey,
-        GivenOrder, GroupOverviews, HotKeys, MirrorFigures, NodeOverview, NodeStanding, OpenTransactions,
-        PartitionLoad, PartitionLoads, PartitionSkew, ProblemSubject, StatusSource, TierOverview, TopicLoad,
+        GroupOverviews, HotKeys, MirrorFigures, NodeOverview, NodeStanding, OpenTransactions, PartitionLoad,
+        PartitionLoads, PartitionSkew, ProblemSubject, StartedJob as GivenOrder, StatusSource, TierOverview, TopicLoad,
         TopicLoads, TransactionStanding, UnendedTransaction, disk_state, percent,
     };
 }

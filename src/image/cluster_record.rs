@@ -7,7 +7,7 @@ use crate::record::MetadataRecord;
 use crate::tier::IndexRecord;
 
 const TIER_INDEX: u8 = 21;
-const ORDER_ARCHIVED: u8 = 22;
+const JOB_ARCHIVED: u8 = 22;
 
 /// One fact of the metadata log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,8 +15,8 @@ pub enum ClusterRecord {
     Base(MetadataRecord),
     /// The part of the tier's manifest that is stored in the bucket changed.
     TierIndex(IndexRecord),
-    /// A completed order is stored in the archive topic. It leaves the image, or stays there without its hashes.
-    OrderArchived {
+    /// A completed job is stored in the archive topic. It leaves the image, or stays there without its hashes.
+    JobArchived {
         id: u32,
         keeps_summary: bool,
     },
@@ -32,7 +32,7 @@ impl ClusterRecord {
     pub fn base(&self) -> Option<&MetadataRecord> {
         match self {
             ClusterRecord::Base(record) => Some(record),
-            ClusterRecord::TierIndex(_) | ClusterRecord::OrderArchived { .. } => None,
+            ClusterRecord::TierIndex(_) | ClusterRecord::JobArchived { .. } => None,
         }
     }
 
@@ -41,7 +41,7 @@ impl ClusterRecord {
         match self {
             ClusterRecord::Base(record) => record.encode(out),
             ClusterRecord::TierIndex(record) => put_later(TIER_INDEX, out, |out| record.encode(out)),
-            ClusterRecord::OrderArchived { id, keeps_summary } => put_later(ORDER_ARCHIVED, out, |out| {
+            ClusterRecord::JobArchived { id, keeps_summary } => put_later(JOB_ARCHIVED, out, |out| {
                 out.u32(*id);
                 out.bool(*keeps_summary);
             }),
@@ -53,7 +53,7 @@ impl ClusterRecord {
         let (tag, version, mut body) = (fields.u8()?, fields.u8()?, fields.body()?);
         let record = match tag {
             TIER_INDEX => ClusterRecord::TierIndex(IndexRecord::decode(&mut body)?),
-            ORDER_ARCHIVED => ClusterRecord::OrderArchived { id: body.u32()?, keeps_summary: body.bool()? },
+            JOB_ARCHIVED => ClusterRecord::JobArchived { id: body.u32()?, keeps_summary: body.bool()? },
             _ => return MetadataRecord::decode_tagged(tag, version, body).map(ClusterRecord::Base),
         };
         if version == 0 && !body.is_empty() {

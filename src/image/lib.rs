@@ -5,7 +5,7 @@
 //! * `record` and `cluster_record` define the metadata records, and `fields` their encoding.
 //! * `brokers`, `topics`, `partitions`, `settings` and `features` hold the core cluster state.
 //! * `acls`, `credentials`, `tokens` and `client_quotas` hold access control and quotas.
-//! * `tier` holds the manifest of tiered storage, and `orders` the erasure and key jobs.
+//! * `tier` holds the manifest of tiered storage, and `jobs` the erasure and key jobs.
 //!
 //! Invariants:
 //! * The same records produce the same image, on every node and after every restart.
@@ -26,8 +26,8 @@ pub mod credentials;
 pub mod features;
 pub mod fields;
 pub mod history;
+pub mod jobs;
 pub mod members;
-pub mod orders;
 pub mod partitions;
 pub mod record;
 pub mod settings;
@@ -46,7 +46,7 @@ pub use crate::cluster_record::ClusterRecord;
 use crate::credentials::ScramCredentials;
 use crate::features::Features;
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
-use crate::orders::Orders;
+use crate::jobs::Jobs;
 pub use crate::partitions::PartitionRegistration;
 pub use crate::record::MetadataRecord;
 use crate::record::RECORD_BYTES_MIN;
@@ -90,7 +90,7 @@ pub struct ClusterImage {
     pub acls: Acls,
     pub scram_credentials: ScramCredentials,
     pub delegation_tokens: DelegationTokens,
-    pub orders: Orders,
+    pub orders: Jobs,
     pub tier: TierManifest,
     /// The first producer id that no broker has been given yet.
     pub producer_ids: ProducerId,
@@ -273,7 +273,7 @@ pub fn replay_records(mut image: ClusterImage, batch: &[ClusterRecord]) -> Resul
         match record {
             ClusterRecord::Base(record) => image.apply(record),
             ClusterRecord::TierIndex(record) => image.tier.apply_index(record),
-            ClusterRecord::OrderArchived { id, keeps_summary } => image.orders.archive(*id, *keeps_summary),
+            ClusterRecord::JobArchived { id, keeps_summary } => image.orders.archive(*id, *keeps_summary),
         }
         .map_err(ReplayError)?;
         image.index.next_offset += 1;

@@ -11,7 +11,7 @@
 use crate::brokers::{Broker, BrokerChange};
 use crate::client_quotas::{QuotaEntity, QuotaValue};
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
-use crate::orders::OrderChange;
+use crate::jobs::JobChange;
 use crate::partitions::{PartitionChange, PartitionRegistration};
 use crate::settings::ResourceKind;
 use crate::tier::TierRecord;
@@ -62,8 +62,8 @@ pub enum MetadataRecord {
     DelegationToken { id: String, token: Option<DelegationToken> },
     /// The manifest of the tier changed.
     Tier(TierRecord),
-    /// An order to erase records or to change keys was given, reported or completed.
-    Order(OrderChange),
+    /// A job to erase records or to change keys was given, reported or completed.
+    Order(JobChange),
 }
 
 /// The newest version of a kind. 1 added the directories of replicas, cordoned directories, the offset from which a
@@ -274,7 +274,7 @@ impl MetadataRecord {
                 MetadataRecord::DelegationToken { id: body.string()?, token: body.optional(tokens::decode)? }
             }
             tag::TIER => MetadataRecord::Tier(TierRecord::decode(body)?),
-            tag::ORDER => MetadataRecord::Order(OrderChange::decode(body)?),
+            tag::ORDER => MetadataRecord::Order(JobChange::decode(body)?),
             _ => return Err(MalformedMetadata("unknown record tag: written by a newer release")),
         })
     }

@@ -110,10 +110,10 @@ impl TierManifest {
             TierRecord::Owner(owner) => self.owner = *owner,
             TierRecord::Key { id, key: Some(key) } => drop(self.keys.insert(*id, *key)),
             TierRecord::Key { id, key: None } => drop(self.keys.remove(id)),
-            &TierRecord::Pack { id, state, order, topics, bytes } => {
+            &TierRecord::Pack { id, state, order: job, topics, bytes } => {
                 self.forget_pack(id)?;
                 self.stored_bytes += u64::from(bytes);
-                self.packs.insert(id, Pack { state, order, topics, bytes, live_bytes: 0 });
+                self.packs.insert(id, Pack { state, order: job, topics, bytes, live_bytes: 0 });
             }
             TierRecord::RemovePack { id } => self.forget_pack(*id)?,
             TierRecord::Open { id, start, opened_ms } => {
@@ -283,8 +283,8 @@ impl TierManifest {
                 }
             }
             IndexRecord::Span { id, start, span } => self.set_span(*id, *start, span.clone())?,
-            IndexRecord::PackSearched { id, order } => {
-                self.packs.get_mut(id).ok_or_else(|| format!("data object {id} does not exist"))?.order = *order;
+            IndexRecord::PackSearched { id, order: job } => {
+                self.packs.get_mut(id).ok_or_else(|| format!("data object {id} does not exist"))?.order = *job;
             }
         }
         Ok(())

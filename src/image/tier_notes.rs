@@ -25,11 +25,11 @@ pub enum TierNote {
     PointIntervalMs,
     /// No pack in the image has had dead bytes for longer than since this time.
     GarbageSinceMs,
-    /// Adopted packs have orders up to this one applied, so new orders get higher ids.
+    /// Adopted packs have jobs up to this one applied, so new jobs get higher ids.
     AdoptedOrder,
     /// How many ranges of offsets the last adoption or rebuild has found in no object.
     MissingRanges,
-    /// The records that were removed, and the packs that were rewritten, for an open order.
+    /// The records that were removed, and the packs that were rewritten, for an open job.
     RecordsRemoved(u32),
     PacksRewritten(u32),
 }
@@ -71,8 +71,8 @@ impl TierNote {
             TierNote::GarbageSinceMs => "garbage.since.ms".into(),
             TierNote::AdoptedOrder => "adopted.order".into(),
             TierNote::MissingRanges => "missing.ranges".into(),
-            TierNote::RecordsRemoved(order) => format!("records.removed.{order}"),
-            TierNote::PacksRewritten(order) => format!("packs.rewritten.{order}"),
+            TierNote::RecordsRemoved(job) => format!("records.removed.{job}"),
+            TierNote::PacksRewritten(job) => format!("packs.rewritten.{job}"),
         }
     }
 }

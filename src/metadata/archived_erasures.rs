@@ -1,23 +1,23 @@
-//! Reads an erasure back from the facts that the archive of completed orders holds. Pure.
+//! Reads an erasure back from the facts that the archive of completed jobs holds. Pure.
 
-use ottla_admin::orders::{OrderAction, OrderFacts, from_hex};
+use ottla_admin::jobs::{JobAction, JobDetails, from_hex};
 use ottla_base::ids::KafkaUuid;
-use ottla_image::orders::{Order, OrderKind};
+use ottla_image::jobs::{Job, JobKind};
 
-/// The order in a record of the archive, if it erases records and can be read.
-pub fn erasure_in_record(value: &[u8]) -> Option<Order> {
+/// The job in a record of the archive, if it erases records and can be read.
+pub fn erasure_in_record(value: &[u8]) -> Option<Job> {
     erasure_of(&serde_json::from_slice(value).ok()?)
 }
 
-/// The order that `facts` describe, if it erases records.
-pub fn erasure_of(facts: &OrderFacts) -> Option<Order> {
+/// The job that `facts` describe, if it erases records.
+pub fn erasure_of(facts: &JobDetails) -> Option<Job> {
     let kind = match facts.action {
-        OrderAction::Erase => OrderKind::Erase,
-        OrderAction::EraseAndRetire => OrderKind::EraseAndRetire,
+        JobAction::Erase => JobKind::Erase,
+        JobAction::EraseAndRetire => JobKind::EraseAndRetire,
         _ => return None,
     };
     let hashes: Vec<u128> = facts.hashes.iter().map(|hash| from_hex(hash)).collect::<Option<_>>()?;
-    Some(Order {
+    Some(Job {
         id: facts.id,
         kind,
         given_ms: facts.given_ms,

@@ -1,5 +1,5 @@
 //! Requests of a broker to the active controller that Kafka has no API for: those of the balancer, of mirrors, of
-//! orders, of the tier and of faulty disks. They are a call in this process, or a message of the private API.
+//! jobs, of the tier and of faulty disks. They are a call in this process, or a message of the private API.
 //!
 //! A message and its answer are [`MESSAGE_MARK`] and JSON. A controller of an older release takes the mark for an
 //! unknown version of the quorum's messages, and refuses it.
@@ -10,13 +10,13 @@ use bytes::Bytes;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::controller::balancing::orders::BalancePolicy;
+use crate::controller::balancing::requests::BalancePolicy;
 use crate::controller::balancing::usage::BrokerUsage;
+use crate::controller::job_archive::ArchiveJobs;
+use crate::controller::jobs::{ChangeJobs, JobRequest, NewJob};
 use crate::controller::manifest::ManifestChange;
 use crate::controller::mirror_edits::{EditMirror, MirrorEdit};
 use crate::controller::mirrors::{ChangeMirror, MirrorChange, MirrorOutcome};
-use crate::controller::order_archive::ArchiveOrders;
-use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
 use crate::controller::queue::not_controller;
 use crate::controller::resignations::Resign;
 use crate::controller::tier::{ChangeTier, TierChange};
@@ -25,7 +25,7 @@ use crate::gate::features::{BALANCING, ERASURE, GatedFeature, MIRRORING, TIERING
 use crate::local_gate::{check_features, is_controller_ungated};
 use crate::node::{Metadata, NodeRole};
 use ottla_admin::balancing::{BalancingInquiry, BalancingReport};
-use ottla_admin::orders::OrderWork;
+use ottla_admin::jobs::JobWork;
 use ottla_base::env::BoxFuture;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, Offset};
@@ -40,7 +40,7 @@ enum PrivateRequest {
     Usage { broker: i32, usage: BrokerUsage },
     Inquiry(BalancingInquiry),
     Mirror { name: String, change: MirrorChange },
-    Order(OrderRequest),
+    Order(JobRequest),
     Tier(TierChange),
     Resign(Resign),
     Manifest(ManifestChange),
@@ -66,7 +66,7 @@ enum PrivateAnswer {
     Report(Box<BalancingReport>),
     /// With the end of the metadata log after the change.
     Mirror(MirrorOutcome, Offset),
-    /// The id of the order, and the end of the metadata log after the change.
+    /// The id of the job, and the end of the metadata log after the change.
     Order(u32, Offset),
     /// Which parts of the change were taken, and the end of the metadata log after it.
     Tier(Vec<bool>, Offset),
@@ -125,22 +125,22 @@ impl Metadata {
         }
     }
 
-    /// Gives an order; its id. Returns once this broker's image has it.
-    pub async fn give_order(&self, order: NewOrder) -> Result<u32, ApiError> {
-        self.change_orders(OrderRequest::Give(order)).await
+    /// Gives a job; its id. Returns once this broker's image has it.
+    pub async fn give_order(&self, job: NewJob) -> Result<u32, ApiError> {
+        self.change_jobs(JobRequest::Give(job)).await
     }
 
-    /// Reports that this node has done its part of an order. Returns once its image has the report.
-    pub async fn report_order(&self, id: u32, work: OrderWork) -> Result<(), ApiError> {
-        self.change_orders(OrderRequest::Report { id, node: Some(self.registration.id), work }).await.map(drop)
+    /// Reports that this node has done its part of a job. Returns once its image has the report.
+    pub async fn report_order(&self, id: u32, work: JobWork) -> Result<(), ApiError> {
+        self.change_jobs(JobRequest::Report { id, node: Some(self.registration.id), work }).await.map(drop)
     }
 
     /// The same for the tier.
-    pub async fn report_order_of_tier(&self, id: u32, work: OrderWork) -> Result<(), ApiError> {
-        self.change_orders(OrderRequest::Report { id, node: None, work }).await.map(drop)
+    pub async fn report_order_of_tier(&self, id: u32, work: JobWork) -> Result<(), ApiError> {
+        self.change_jobs(JobRequest::Report { id, node: None, work }).await.map(drop)
     }
 
-    async fn change_orders(&self, request: OrderRequest) -> Result<u32, ApiError> {
+    async fn change_jobs(&self, request: JobRequest) -> Result<u32, ApiError> {
         let answer = self.ask_privately(PrivateRequest::Order(request)).await?;
         let PrivateAnswer::Order(id, end) = answer else { return Err(other_release()) };
         self.receive_until(end).await.map(|()| id)
@@ -217,7 +217,7 @@ impl Metadata {
                 Ok(PrivateAnswer::Changed(self.image().index.next_offset))
             }
             PrivateRequest::ArchiveOrders(up_to) => {
-                tasks.requests.request(ArchiveOrders(up_to)).await??;
+                tasks.requests.request(ArchiveJobs(up_to)).await??;
                 Ok(PrivateAnswer::Changed(self.image().index.next_offset))
             }
             PrivateRequest::Resign(request) => {
@@ -225,7 +225,7 @@ impl Metadata {
                 Ok(PrivateAnswer::Resigned(resigned, self.image().index.next_offset))
             }
             PrivateRequest::Order(request) => {
-                let id = tasks.requests.request(ChangeOrders { request, now_ms: env.wall_ms() }).await??;
+                let id = tasks.requests.request(ChangeJobs { request, now_ms: env.wall_ms() }).await??;
                 Ok(PrivateAnswer::Order(id, self.image().index.next_offset))
             }
             PrivateRequest::MirrorEdit(edit) => {
@@ -246,8 +246,8 @@ pub async fn change_manifest(metadata: &Metadata, change: ManifestChange) -> Res
     metadata.change_privately(PrivateRequest::Manifest(change)).await
 }
 
-/// Takes the orders up to this id, which the archive topic has, out of the image.
-pub async fn archive_orders(metadata: &Metadata, up_to: u32) -> Result<(), ApiError> {
+/// Takes the jobs up to this id, which the archive topic has, out of the image.
+pub async fn archive_jobs(metadata: &Metadata, up_to: u32) -> Result<(), ApiError> {
     metadata.change_privately(PrivateRequest::ArchiveOrders(up_to)).await
 }
 

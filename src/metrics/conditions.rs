@@ -227,7 +227,7 @@ impl Condition {
                 restore from the bucket would miss later changes",
         solution: "Check the log of the live broker with the lowest ID to see why it cannot write to the bucket",
     };
-    pub const ORDER_OPEN: Condition = Condition {
+    pub const JOB_OPEN: Condition = Condition {
         name: "order_open",
         text: "an erasure, re-encryption or key rotation job has not completed",
         sessions_unlogged: 0,
@@ -262,7 +262,7 @@ impl Condition {
         &Condition::TIER_FAILS,
         &Condition::TIER_LAGS,
         &Condition::RESTORE_POINT_OLD,
-        &Condition::ORDER_OPEN,
+        &Condition::JOB_OPEN,
     ];
 }
 

@@ -2,12 +2,12 @@
 //! cutover, which the code calls a *stop* (decision 28).
 //!
 //! ```text
-//!  orders ──> the controller (`MirrorChange`) ──> the metadata image ──> copying, on every broker
+//!  commands ──> the controller (`MirrorChange`) ──> the metadata image ──> copying, on every broker
 //!                                                                        syncing, on one broker
 //! ```
 //!
 //! Main modules:
-//! * `orders` validates mirror commands and turns them into changes for the controller.
+//! * `commands` validates mirror commands and turns them into changes for the controller.
 //! * `copying` fetches records for the partitions that this broker leads.
 //! * `syncing` copies everything else, such as topics, settings and group offsets, and performs the cutover. It runs on
 //!   the active broker with the lowest ID.
@@ -20,10 +20,10 @@
 //!
 //! Test suites in `compat-tests`: `mirroring`, `moving`.
 
+mod commands;
 mod copying;
 mod identity;
 mod link;
-mod orders;
 mod report;
 mod settings;
 mod source;
@@ -37,7 +37,7 @@ use parking_lot::Mutex;
 pub use link::MirrorParts;
 
 use link::{MirrorLink, MirrorStatus, OwnedTask};
-use ottla_admin::mirrors::{MirrorOrder, MirrorSource, MirrorsReport};
+use ottla_admin::mirrors::{MirrorCommand, MirrorSource, MirrorsReport};
 use ottla_base::env::spawn_vital;
 use ottla_base::error::ApiError;
 use ottla_metadata::maintenance_broker;
@@ -73,9 +73,9 @@ impl Mirrors {
         mirrors
     }
 
-    /// Carries out the order of a user who may give it; the topics that it concerns.
-    pub async fn order(&self, order: MirrorOrder) -> Result<Vec<String>, ApiError> {
-        orders::carry_out(&self.parts, order).await
+    /// Carries out the command of a user who may give it; the topics that it concerns.
+    pub async fn command(&self, command: MirrorCommand) -> Result<Vec<String>, ApiError> {
+        commands::carry_out(&self.parts, command).await
     }
 
     /// The mirrors as this broker knows them. It walks all their partitions.

@@ -14,9 +14,9 @@ use bytes::Bytes;
 use super::directory;
 use super::logs::open_batch;
 use super::proof::ErasureClaim;
-use ottla_admin::orders::{OrderAction, OrderFacts, OrderedEnd};
+use ottla_admin::jobs::{JobAction, JobDetails, JobEnd};
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, ProducerId, TopicId, TopicIdPartition, internal_topics};
-use ottla_base::ids::{LeaderEpoch, ORDER_ARCHIVE_TOPIC, WallMillis};
+use ottla_base::ids::{JOB_ARCHIVE_TOPIC, LeaderEpoch, WallMillis};
 use ottla_coordinator::GroupRecord;
 use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{ClusterImage, ResourceKind, SettingMap, Topic};
@@ -62,10 +62,10 @@ pub struct LogCopy {
     log_end: Offset,
     /// Producer and first offset of the transactions that have no marker.
     open: Vec<(ProducerId, Offset)>,
-    /// The copy may be older than an order to erase, which would not apply to the restored topic.
+    /// The copy may be older than a job to erase, which would not apply to the restored topic.
     erasures: Erasures,
-    /// When the newest order that the backups know was given.
-    ordered_ms: WallMillis,
+    /// When the newest job that the backups know was given.
+    newest_job_ms: WallMillis,
 }
 
 /// A data directory in a backup.
@@ -103,10 +103,10 @@ impl TopicBackup {
         let mut notes = Vec::new();
         let mut logs = best_copies(&directories, topic, &mut notes)?;
         let images = directories.iter().filter_map(|directory| directory.image.as_ref());
-        let orders = &images.max_by_key(|image| image.orders.latest()).unwrap_or(image).orders;
+        let jobs = &images.max_by_key(|image| image.orders.latest()).unwrap_or(image).orders;
         for log in &mut logs {
-            log.erasures = orders.erasures(topic.id, log.id.partition, 0);
-            log.ordered_ms = orders.iter().map(|state| state.order.given_ms).max().unwrap_or(WallMillis::MIN);
+            log.erasures = jobs.erasures(topic.id, log.id.partition, 0);
+            log.newest_job_ms = jobs.iter().map(|state| state.order.given_ms).max().unwrap_or(WallMillis::MIN);
         }
         let mut groups = BackedUpOffsets::new();
         if let Some(journals) = image.topics.by_name(internal_topics::CONSUMER_OFFSETS).filter(|_| with_groups) {
@@ -138,7 +138,7 @@ impl TopicBackup {
         Ok(TopicBackup { id: topic.id, replication_factor: replicas.max().unwrap_or(1), settings, logs, groups, notes })
     }
 
-    /// Also leaves out what an order has erased that the backups may be too old to know.
+    /// Also leaves out what a job has erased that the backups may be too old to know.
     pub fn erase(&mut self, claim: &ErasureClaim) {
         for log in &mut self.logs {
             let more = claim.erasures_of(log.id).into_iter().flat_map(|erasures| erasures.iter());
@@ -149,21 +149,19 @@ impl TopicBackup {
 
 /// Leaves out of `backup` what `order` has erased: from this topic, or from a later one that may have been restored
 /// from it. The offsets of another topic say nothing of this one, so then all records with those keys are left out.
-pub fn leave_out_order(backup: &mut TopicBackup, cluster_id: &str, order: &OrderFacts) -> Result<(), String> {
-    let (id, topic, is_same) = (order.id, &order.topic, order.topic_id == backup.id.to_string());
-    let is_later = backup.logs.iter().any(|log| order.given_ms > log.ordered_ms);
-    if !matches!(order.action, OrderAction::Erase | OrderAction::EraseAndRetire) || !(is_same || is_later) {
+pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -> Result<(), String> {
+    let (id, topic, is_same) = (job.id, &job.topic, job.topic_id == backup.id.to_string());
+    let is_later = backup.logs.iter().any(|log| job.given_ms > log.newest_job_ms);
+    if !matches!(job.action, JobAction::Erase | JobAction::EraseAndRetire) || !(is_same || is_later) {
         return Ok(());
     }
-    if order.keys == 0 {
-        return Err(format!(
-            "job {id} erased records from {topic}, but its keys are missing from {ORDER_ARCHIVE_TOPIC}"
-        ));
+    if job.keys == 0 {
+        return Err(format!("job {id} erased records from {topic}, but its keys are missing from {JOB_ARCHIVE_TOPIC}"));
     }
-    let mut order = order.clone();
+    let mut job = job.clone();
     if !is_same {
-        let unbounded = |partition| OrderedEnd { partition, end: Offset::MAX, epoch: LeaderEpoch::MAX };
-        (order.topic_id, order.ends) = (backup.id.to_string(), (0..backup.logs.len() as i32).map(unbounded).collect());
+        let unbounded = |partition| JobEnd { partition, end: Offset::MAX, epoch: LeaderEpoch::MAX };
+        (job.topic_id, job.ends) = (backup.id.to_string(), (0..backup.logs.len() as i32).map(unbounded).collect());
     }
     let hidden = |_| {
         format!(
@@ -171,7 +169,7 @@ pub fn leave_out_order(backup: &mut TopicBackup, cluster_id: &str, order: &Order
             on {topic}"
         )
     };
-    backup.erase(&ErasureClaim::new(cluster_id, &order).map_err(hidden)?);
+    backup.erase(&ErasureClaim::new(cluster_id, &job).map_err(hidden)?);
     backup.notes.push(format!("skipped the records erased by job {id}"));
     Ok(())
 }
@@ -335,7 +333,7 @@ impl CopiedDir {
                     log_end,
                     open,
                     erasures: Erasures::default(),
-                    ordered_ms: WallMillis::MIN,
+                    newest_job_ms: WallMillis::MIN,
                 },
             ))
         };

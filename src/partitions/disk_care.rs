@@ -10,7 +10,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::sync::oneshot;
 
-use super::disk_health::{DirectoryFault, DiskHealth, RepairFailure, SkipOrder};
+use super::disk_health::{DirectoryFault, DiskHealth, RepairFailure, SkipRequest};
 use super::log_dirs::absolute;
 use super::partition::Partition;
 use super::registry::Partitions;
@@ -178,7 +178,7 @@ impl<'a> DiskCare<'a> {
     pub async fn skip(self, id: TopicIdPartition, is_forced: bool) -> Result<Vec<Range<Offset>>, String> {
         let (outcome, skipped) = oneshot::channel();
         match self.health().replicas.lock().get_mut(&id) {
-            Some(damage) => (damage.skip, damage.retry_at) = (Some(SkipOrder { is_forced, outcome }), None),
+            Some(damage) => (damage.skip, damage.retry_at) = (Some(SkipRequest { is_forced, outcome }), None),
             None => return Ok(Vec::new()),
         }
         self.health().work_added.send_replace(());

@@ -40,7 +40,7 @@ pub struct RepairFailure {
 pub(crate) type SkipOutcome = Result<Vec<Range<Offset>>, String>;
 
 /// An operator's order to give up the records that cannot be repaired.
-pub(crate) struct SkipOrder {
+pub(crate) struct SkipRequest {
     pub is_forced: bool,
     pub outcome: oneshot::Sender<SkipOutcome>,
 }
@@ -55,7 +55,7 @@ pub(crate) struct ReplicaDamage {
     /// The outcome of the last attempt, and the time of the next.
     pub failure: Option<RepairFailure>,
     pub retry_at: Option<Instant>,
-    pub skip: Option<SkipOrder>,
+    pub skip: Option<SkipRequest>,
     /// A read has failed, which unloads a coordinator.
     pub has_failed_read: bool,
     /// The last round has left its attempt unfinished.

@@ -18,7 +18,7 @@
 
 mod active_producer;
 mod archive_loading;
-mod archived_orders;
+mod archived_jobs;
 mod cleaner;
 mod cleaner_figures;
 mod directory_reports;
@@ -61,7 +61,7 @@ mod verifications;
 mod waiters;
 
 pub use active_producer::ActiveProducer;
-pub use archived_orders::ArchivedOrders;
+pub use archived_jobs::ArchivedJobs;
 pub use cleaner::Cleaner;
 pub use directory_reports::DirectoryReports;
 pub use disk_care::{DamagedReplica, DiskCare, DiskCounters, DiskReport};

@@ -111,7 +111,7 @@ struct Core {
     /// Those that the log has not carried out, or that are not complete everywhere.
     erasures: Erasures,
     /// The newest order that the log lacks and that has yet to be loaded from the archive; 0 if there is none.
-    lacked_order: u32,
+    lacked_job: u32,
     /// The producers that the memory budget knows of.
     counted_producers: u32,
     work: RunningWork,
@@ -399,7 +399,7 @@ impl Core {
             withdrawals: 0,
             verifications: Verifications::default(),
             tier: None,
-            lacked_order: 0,
+            lacked_job: 0,
             counted_producers: 0,
         }
     }

@@ -39,8 +39,8 @@ use ottla_config::{Config, TopicSettings};
 use ottla_metadata::gate::levels::finalized_level;
 use ottla_metadata::tier::{TierManifest, TierStanding};
 use ottla_metadata::{
-    ClusterImage, Failback, MirroredTopic, Orders, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings,
-    Topic, TopicChanges, Topics, directory,
+    ClusterImage, Failback, Jobs, MirroredTopic, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic,
+    TopicChanges, Topics, directory,
 };
 use ottla_storage::dirs::{DataDir, DirCare};
 use ottla_storage::log::PartitionLog;
@@ -86,7 +86,7 @@ pub struct Reconciler {
     /// The topics of the last image, and the settings of everything in it.
     topics: Topics,
     settings: Settings,
-    orders: Orders,
+    orders: Jobs,
     manifest: TierManifest,
     awaits_manifest: bool,
 }
@@ -135,7 +135,7 @@ impl Reconciler {
             defaults: None,
             topics: Topics::default(),
             settings: Settings::default(),
-            orders: Orders::default(),
+            orders: Jobs::default(),
             manifest: TierManifest::default(),
             awaits_manifest: false,
         })
@@ -179,7 +179,7 @@ impl Reconciler {
                 let id = TopicIdPartition { topic: topic.id, partition: index as i32 };
                 wanted.insert(id);
                 let partition = self.host(id, &topic.name, registration, &settings);
-                partition.follow_orders(&image.orders, mirrored.as_ref().is_some_and(|it| it.is_closed()));
+                partition.follow_jobs(&image.orders, mirrored.as_ref().is_some_and(|it| it.is_closed()));
                 partition.follow_manifest(image);
                 self.give_role(
                     partition,
@@ -220,9 +220,9 @@ impl Reconciler {
             let mirrored = MirroredTopic::changed(&image.settings, &self.settings);
             let names = names.iter().map(|name| &**name).chain(mirrored.iter().map(String::as_str));
             let configured = names.filter_map(|name| image.topics.by_name(name));
-            let ordered = image.orders.changed_since(&self.orders).filter_map(|id| image.topics.by_id(id));
+            let with_jobs = image.orders.changed_since(&self.orders).filter_map(|id| image.topics.by_id(id));
             let mut known: BTreeSet<TopicId> = changes.changed.iter().map(|topic| topic.id).collect();
-            changes.changed.extend(configured.chain(ordered).filter(|topic| known.insert(topic.id)).cloned());
+            changes.changed.extend(configured.chain(with_jobs).filter(|topic| known.insert(topic.id)).cloned());
         } else {
             self.configured.clear();
             self.defaults = Some(defaults.clone());

@@ -5,7 +5,7 @@
 //! nothing works rejoins its ISR, so that producers are not blocked, and is tried again every few seconds.
 //!
 //! Invariants: a log is emptied only after the controller has taken the replica out of ISR and ELR, and after an
-//! in-sync replica has read all of its own log. Records are given up only by a [`SkipOrder`].
+//! in-sync replica has read all of its own log. Records are given up only by a [`SkipRequest`].
 
 mod copies;
 mod job;
@@ -24,7 +24,7 @@ use self::copies::{NoCopy, OtherReplicas};
 use self::job::RepairJob;
 pub use self::job::describe_offsets;
 use self::skipping::skip_all;
-use super::disk_health::{DiskHealth, RepairFailure, SkipOrder};
+use super::disk_health::{DiskHealth, RepairFailure, SkipRequest};
 use super::fetcher::address;
 use super::partition::Partition;
 use super::partition::repairing::LogRepair;
@@ -201,7 +201,7 @@ impl Repairs {
             self.health().replicas.lock().entry(partition.id()).or_default().is_continued = true;
             return;
         }
-        if let Some(SkipOrder { is_forced, outcome }) = skip {
+        if let Some(SkipRequest { is_forced, outcome }) = skip {
             let skipped = match &failure {
                 Some(failure) if failure.may_have_copy && !is_forced => Err(format!(
                     "a replica may still have these records ({}). Bring that replica online, or use --force",

@@ -8,7 +8,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::time::Instant;
 
-use super::archived_orders::ArchivedOrders;
+use super::archived_jobs::ArchivedJobs;
 use super::disk_health::DiskHealth;
 use super::move_throttle::MoveThrottle;
 use super::partition_queue::PartitionQueue;
@@ -75,7 +75,7 @@ pub struct ReplicationContext {
     pub(super) health: DiskHealth,
     active: ArcSwap<ActiveBrokers>,
     tier: OnceLock<TierAccess>,
-    pub(super) archive: ArchivedOrders,
+    pub(super) archive: ArchivedJobs,
 }
 
 impl ReplicationContext {
@@ -93,7 +93,7 @@ impl ReplicationContext {
             health: DiskHealth::default(),
             active: ArcSwap::default(),
             tier: OnceLock::new(),
-            archive: ArchivedOrders::default(),
+            archive: ArchivedJobs::default(),
         })
     }
 

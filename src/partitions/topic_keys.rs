@@ -20,7 +20,7 @@ pub struct TopicKeys {
     config: Option<Arc<Config>>,
     topics: Topics,
     settings: Settings,
-    latest_order: u32,
+    latest_job: u32,
     /// Topics that the last image lacked. They stay encrypted until the reconciler has removed their logs.
     gone: Vec<TopicId>,
     /// The generations whose keys are not in the ring yet.
@@ -33,7 +33,7 @@ impl TopicKeys {
     pub fn new(env: &Env, partitions: &Partitions) -> TopicKeys {
         let (topics, settings, gone, missing) = Default::default();
         let (env, partitions) = (env.clone(), partitions.clone());
-        TopicKeys { env, partitions, config: None, topics, settings, latest_order: 0, gone, missing, failure: None }
+        TopicKeys { env, partitions, config: None, topics, settings, latest_job: 0, gone, missing, failure: None }
     }
 
     /// Takes an image into effect. Waits only if the key ring has to be written.
@@ -98,7 +98,7 @@ impl TopicKeys {
         self.partitions.log_dirs().open.first()?.log_keys().generation(topic)
     }
 
-    /// The topics whose replicas, settings or orders have changed since the last image, some of them twice.
+    /// The topics whose replicas, settings or jobs have changed since the last image, some of them twice.
     fn changed(&mut self, image: &ClusterImage, config: &Arc<Config>) -> Vec<Arc<Topic>> {
         let changes = image.topics.changes_since(&self.topics);
         self.gone = changes.gone.iter().map(|topic| topic.id).collect();
@@ -106,13 +106,13 @@ impl TopicKeys {
         if self.config.replace(config.clone()).is_some_and(|held| Arc::ptr_eq(&held, config)) {
             let names = image.settings.changed_since(&self.settings, ResourceKind::Topic);
             changed.extend(names.iter().filter_map(|name| image.topics.by_name(name)).cloned());
-            let orders = image.orders.after(self.latest_order);
-            changed.extend(orders.filter_map(|state| image.topics.by_id(state.order.topic)).cloned());
+            let jobs = image.orders.after(self.latest_job);
+            changed.extend(jobs.filter_map(|state| image.topics.by_id(state.order.topic)).cloned());
         } else {
             changed = image.topics.iter().cloned().collect();
         }
         (self.topics, self.settings) = (image.topics.clone(), image.settings.clone());
-        self.latest_order = image.orders.latest();
+        self.latest_job = image.orders.latest();
         changed
     }
 }

@@ -1,4 +1,4 @@
-//! Erasure in batches: which records orders remove, and the batches without them. Pure.
+//! Erasure in batches: which records jobs remove, and the batches without them. Pure.
 //!
 //! Invariants: a batch never vanishes. It keeps base offset, last offset, leader epoch and producer, also with no
 //! record left, so offsets, sequences and transactions stay as they are. Control batches are never changed. Filtering
@@ -14,7 +14,7 @@ use super::batch::{BatchError, BatchHeader};
 use super::clean;
 use ottla_base::ids::{LeaderEpoch, Offset};
 
-/// What one order removes from one partition: the records with certain keys that it had when the order was given.
+/// What one job removes from one partition: the records with certain keys that it had when the job was given.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Erasure {
     pub order: u32,
@@ -31,10 +31,10 @@ pub struct Erasure {
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
 pub struct Erasures(Option<Arc<Vec<Erasure>>>);
 
-/// How many records were removed, by the id of the order.
+/// How many records were removed, by the id of the job.
 pub type RemovedRecords = BTreeMap<u32, u64>;
 
-/// What an order holds in place of a record key: the first 16 bytes of SHA-256 over the salt and the key.
+/// What a job holds in place of a record key: the first 16 bytes of SHA-256 over the salt and the key.
 pub fn key_hash(salt: u128, key: &[u8]) -> u128 {
     let mut hash = digest::Context::new(&digest::SHA256);
     hash.update(&salt.to_be_bytes());
@@ -143,7 +143,7 @@ mod tests {
     }
 
     #[test]
-    fn what_was_written_after_the_order_stays() {
+    fn what_was_written_after_the_job_stays() {
         let mut batches = [4, 5, 6].map(|epoch| batch(Codec::None, epoch));
         erasures(&["a"], 13).filter_all(&mut batches).unwrap();
         assert_eq!(batches.each_ref().map(|batch| left(batch).len()), [3, 4, 5]);

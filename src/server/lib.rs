@@ -369,7 +369,7 @@ fn start_partition_tasks(services: &Arc<Services>) {
     balancing::start(services);
     if config.load().has_role("broker") {
         mirrors::start(services);
-        spawn_vital(env, "job archive", ottla_api::keep_order_archive(services.clone()));
+        spawn_vital(env, "job archive", ottla_api::keep_job_archive(services.clone()));
     }
     if config.load().broker().log_cleaner_enable {
         spawn_vital(

@@ -18,11 +18,11 @@ pub(super) fn start(services: &Arc<Services>) {
         partitions: services.partitions.clone(),
         client: Box::new(move || Some(in_process_client(&running.upgrade()?, Principal::of_service(NAME), here, NAME))),
     });
-    let of_orders = mirrors.clone();
+    let for_commands = mirrors.clone();
     services.mirrors.get_or_init(|| MirrorDesk {
-        order: Box::new(move |order| {
-            let mirrors = of_orders.clone();
-            Box::pin(async move { mirrors.order(order).await })
+        order: Box::new(move |command| {
+            let mirrors = for_commands.clone();
+            Box::pin(async move { mirrors.order(command).await })
         }),
         report: Box::new(move || mirrors.report()),
     });

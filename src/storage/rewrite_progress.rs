@@ -1,6 +1,6 @@
-//! A log's row of the orders that it has carried out, and of how far it is encrypted (decision 31). Pure.
+//! A log's row of the jobs that it has carried out, and of how far it is encrypted (decision 31). Pure.
 //!
-//! Invariant: a log of a topic without orders and without encryption has no such row.
+//! Invariant: a log of a topic without jobs and without encryption has no such row.
 
 use bytes::{Buf, BufMut, Bytes};
 
@@ -12,7 +12,7 @@ const VERSION: u8 = 0;
 /// What the batches of a log should be like.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Debug)]
 pub struct RewriteGoal {
-    /// None holds a record that an order up to this one erases, or has a key that one retires.
+    /// None holds a record that a job up to this one erases, or has a key that one retires.
     pub order: u32,
     /// All are encrypted.
     pub is_encrypted: bool,
@@ -33,7 +33,7 @@ pub struct RewriteProgress {
     /// The plain batches that the log once had have left the files, too.
     pub is_wholly_encrypted: bool,
     pub pass: Option<RewritePass>,
-    /// For the reports of orders that are not complete.
+    /// For the reports of jobs that are not complete.
     pub removed: RemovedRecords,
 }
 
@@ -68,8 +68,8 @@ impl RewriteProgress {
             row.put_i64(pass.next);
             row.put_i64(pass.up_to);
         }
-        for (order, count) in &self.removed {
-            row.put_u32(*order);
+        for (job, count) in &self.removed {
+            row.put_u32(*job);
             row.put_u64(*count);
         }
         row.into()

@@ -150,8 +150,8 @@ pub(crate) fn decode_packs(
     stored: &[u8],
 ) -> Result<BTreeMap<PackId, IndexedPack>, TierError> {
     let packs = checked(place, *checksum, stored)?.list(33, |fields| {
-        let (id, order, topics, bytes) = (fields.uuid()?, fields.u32()?, fields.u64()?, fields.u32()?);
-        Ok((id, IndexedPack { order, topics, bytes, garbage_since_ms: fields.optional(FieldReader::i64)? }))
+        let (id, job, topics, bytes) = (fields.uuid()?, fields.u32()?, fields.u64()?, fields.u32()?);
+        Ok((id, IndexedPack { order: job, topics, bytes, garbage_since_ms: fields.optional(FieldReader::i64)? }))
     })?;
     Ok(packs.into_iter().collect())
 }

@@ -57,7 +57,7 @@ pub struct RunPlan {
     pub pack: PackId,
     pub id: TopicIdPartition,
     pub from: Offset,
-    /// The orders up to this one were applied to the batches.
+    /// The jobs up to this one were applied to the batches.
     pub order: u32,
     pub key: Option<DataKey>,
     /// The age of a run whose records have no timestamps counts from here.

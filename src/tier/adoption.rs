@@ -19,7 +19,7 @@ use crate::tier_parts::TierParts;
 use chain::FoundRuns;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::fields::FieldWriter;
-use ottla_metadata::orders::with_archived;
+use ottla_metadata::jobs::with_archived;
 use ottla_metadata::tier::{PackId, PackState, RemoteKind, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, ClusterRecord, ManifestChange};
 use ottla_tier_format::{RestorePointName, TierError};
@@ -63,8 +63,8 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     if let Some(newer) = &newer {
         let (own, config) = (parts.metadata.image(), parts.config.load_full());
         let archived = archive::erasures_after(parts, newer, own.orders.latest()).await?;
-        let orders = with_archived(&newer.orders, &archived);
-        submit(parts, catalog::records((&own, newer), &orders, &config, extends, parts.partitions.node())).await?;
+        let jobs = with_archived(&newer.orders, &archived);
+        submit(parts, catalog::records((&own, newer), &jobs, &config, extends, parts.partitions.node())).await?;
     }
     let (own, mut stored) = (parts.metadata.image(), BTreeMap::new());
     parts.packs().visit(&mut |id, bytes| _ = stored.insert(id, bytes)).await?;
@@ -98,11 +98,11 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     let found = read_tables(parts, unknown.filter(|_| needs_tables).map(|(id, bytes)| (*id, *bytes)).collect()).await?;
     let missing = wanted.complete(&sources, &found);
     log_losses(&sources, &wanted, &missing);
-    let (groups, order) =
-        (wanted.records(&sources, &found), found.newest_order.max(newer.as_ref().map_or(0, |it| it.orders.latest())));
+    let (groups, job) =
+        (wanted.records(&sources, &found), found.newest_job.max(newer.as_ref().map_or(0, |it| it.orders.latest())));
     let notes = [
         Some((TierNote::MissingRanges, missing.len() as i64)),
-        Some((TierNote::AdoptedOrder, i64::from(order).max(TierNote::AdoptedOrder.get(&own).unwrap_or(0)))),
+        Some((TierNote::AdoptedOrder, i64::from(job).max(TierNote::AdoptedOrder.get(&own).unwrap_or(0)))),
         newer.as_ref().and_then(|newer| Some((TierNote::PointIntervalMs, TierNote::PointIntervalMs.get(newer)?))),
     ];
     let notes: Vec<_> = notes.into_iter().flatten().filter(|(note, value)| note.get(&own) != Some(*value)).collect();

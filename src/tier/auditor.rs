@@ -1,4 +1,4 @@
-//! On the keeper: compares the bucket with the manifest, checks its keys, and reports the orders that are done.
+//! On the keeper: compares the bucket with the manifest, checks its keys, and reports the jobs that are done.
 //!
 //! Invariants: nothing is deleted because of a listing, and no deletion waits for one. A pack that the manifest does
 //! not know may be all that is left of another history's records; an erasure is not reported while one holds a match.
@@ -9,11 +9,11 @@ use tokio::time::Instant;
 
 use crate::key_audit::audit_keys;
 use crate::search::PackSearch;
-use crate::tier_parts::{ORDER_PAUSE, TierParts};
+use crate::tier_parts::{JOB_PAUSE, TierParts};
 use ottla_base::phrases::counted;
 use ottla_encryption::RootKeys;
 use ottla_metadata::tier::{MISSING_PACK, PackId, TierNote, indexes_of};
-use ottla_metadata::{ClusterImage, OrderKind, OrderState, OrderWork, awaited_by};
+use ottla_metadata::{ClusterImage, JobKind, JobState, JobWork, awaited_by};
 use ottla_tier_format::{TierError, TierWork};
 
 /// The bucket is audited at a new claim, and then once in so many intervals of restore points.
@@ -31,7 +31,7 @@ struct BucketListing {
     generation: i64,
     began: Instant,
     taken: Duration,
-    /// Each with its size, and the newest order for which it was searched.
+    /// Each with its size, and the newest job for which it was searched.
     unknown: Vec<(PackId, u64, u32)>,
     missing: Option<TierError>,
 }
@@ -51,7 +51,7 @@ impl Auditor {
             *self = Auditor::default();
             parts.tier.meters().set_root_keys(None);
             parts.note(TierWork::Audit, &Ok(()));
-            return parts.interval().min(ORDER_PAUSE);
+            return parts.interval().min(JOB_PAUSE);
         };
         let outcome = self.audit(parts, generation).await;
         parts.note(TierWork::Audit, &outcome);
@@ -70,9 +70,9 @@ impl Auditor {
         let (image, cleared) = (parts.metadata.image(), parts.findings.lock().cleared.clone());
         let ready: Vec<_> =
             image.orders.open_in_tier().filter_map(|it| Some((it, cleared.get(&it.order.id)?))).collect();
-        let search = PackSearch::for_orders(&image, ready.iter().map(|(state, _)| &state.order));
+        let search = PackSearch::for_jobs(&image, ready.iter().map(|(state, _)| &state.order));
         let is_fresh = |it: &BucketListing| {
-            let is_wanted = search.is_some() && it.taken < QUICK_LISTING && now >= it.began + ORDER_PAUSE;
+            let is_wanted = search.is_some() && it.taken < QUICK_LISTING && now >= it.began + JOB_PAUSE;
             it.generation == generation && !is_wanted && now < it.began + wait(it.missing.is_some()).max(20 * it.taken)
         };
         let listing = match self.listing.take().filter(is_fresh) {
@@ -140,19 +140,19 @@ impl BucketListing {
         Ok(BucketListing { generation, began, taken: parts.env.now() - began, unknown, missing })
     }
 
-    /// Fails while an unknown pack may hold what the order removes: its receipt would not be true.
+    /// Fails while an unknown pack may hold what the job removes: its receipt would not be true.
     async fn check_reach(
         &mut self,
         parts: &TierParts,
         image: &ClusterImage,
-        state: &OrderState,
+        state: &JobState,
     ) -> Result<(), TierError> {
-        let Some(search) = PackSearch::for_orders(image, [&state.order].into_iter()) else { return Ok(()) };
-        let (order, mut holding) = (state.order.id, Vec::new());
-        for (id, bytes, searched) in self.unknown.iter_mut().filter(|(.., searched)| *searched != order) {
+        let Some(search) = PackSearch::for_jobs(image, [&state.order].into_iter()) else { return Ok(()) };
+        let (job, mut holding) = (state.order.id, Vec::new());
+        for (id, bytes, searched) in self.unknown.iter_mut().filter(|(.., searched)| *searched != job) {
             let found = async { search.search(parts, parts.packs().table(*id, *bytes).await?, 0).await };
             match found.await {
-                Ok(false) | Err(TierError::Missing(_)) => *searched = order,
+                Ok(false) | Err(TierError::Missing(_)) => *searched = job,
                 Err(failure @ TierError::Unavailable(_)) => return Err(failure),
                 Ok(true) | Err(TierError::Unreadable(_)) => holding.push(format!("packs/{:032x}", { id.0 })),
             }
@@ -164,7 +164,7 @@ impl BucketListing {
             return Ok(());
         }
         Err(TierError::Unavailable(format!(
-            "job {order} is blocked by objects that may contain its topic's records but are unknown to this cluster. \
+            "job {job} is blocked by objects that may contain its topic's records but are unknown to this cluster. \
              This can happen after a restore. Delete these objects: {}",
             holding.join(", ")
         )))
@@ -177,9 +177,9 @@ fn has_old_root(parts: &TierParts) -> bool {
     parts.tier.meters().root_keys().unwrap_or_default().keys().any(|id| Some(format!("{id:016x}")) != current)
 }
 
-async fn report(parts: &TierParts, state: &OrderState, keys_destroyed: Vec<u64>) -> Result<(), TierError> {
-    let (order, keys) = (state.order.id, parts.packs().keys());
-    if state.order.kind == OrderKind::RotateRoot && keys.root().is_some() {
+async fn report(parts: &TierParts, state: &JobState, keys_destroyed: Vec<u64>) -> Result<(), TierError> {
+    let (job, keys) = (state.order.id, parts.packs().keys());
+    if state.order.kind == JobKind::RotateRoot && keys.root().is_some() {
         // A broker that lacks the new root key could not read keys that it wraps.
         if !awaited_by(state, &parts.metadata.image()).0.is_empty() {
             return Ok(());
@@ -188,10 +188,10 @@ async fn report(parts: &TierParts, state: &OrderState, keys_destroyed: Vec<u64>)
         let root = keys.root().map(RootKeys::fingerprint).unwrap_or_default();
         audit_keys(parts, state.nodes.values().all(|report| report.root == root)).await?;
     }
-    let (records_removed, places) = parts.findings.lock().untallied.get(&order).copied().unwrap_or_default();
+    let (records_removed, places) = parts.findings.lock().untallied.get(&job).copied().unwrap_or_default();
     let root = keys.root().map(RootKeys::fingerprint).unwrap_or_default();
-    let work = OrderWork { records_removed, places, keys_destroyed, root, ..OrderWork::default() };
-    let reported = parts.metadata.report_order_of_tier(order, work).await;
+    let work = JobWork { records_removed, places, keys_destroyed, root, ..JobWork::default() };
+    let reported = parts.metadata.report_order_of_tier(job, work).await;
     reported.map_err(|why| TierError::Unavailable(format!("cannot report a job to the controller: {why}")))
 }
 

@@ -8,7 +8,7 @@ use futures_util::{StreamExt, stream};
 
 use crate::tier_parts::TierParts;
 use ottla_base::ids::{Offset, TopicIdPartition};
-use ottla_metadata::orders::erasures_in_tier;
+use ottla_metadata::jobs::erasures_in_tier;
 use ottla_metadata::tier::{Run, indexes_of};
 use ottla_partitions::{Partition, next_offset_to_fetch_back};
 use ottla_records::BatchHeader;
@@ -55,11 +55,11 @@ async fn fetch_run(parts: &TierParts, partition: &Arc<Partition>, local_start: O
         let (index, mut batches) = block?;
         let from = from_of(index);
         batches.retain(|it| BatchHeader::parse(it).is_ok_and(|it| it.next_offset() > from && it.base_offset < to));
-        // The run is as old as this image. With a newer order, the partition refuses the block.
-        let (orders, erasures) = (&image.orders, erasures_in_tier(&image.orders, id, run.order));
+        // The run is as old as this image. With a newer job, the partition refuses the block.
+        let (jobs, erasures) = (&image.orders, erasures_in_tier(&image.orders, id, run.order));
         let filtered = parts.env.blocking(move || erasures.filter_all(&mut batches).map(|_| batches)).await;
         let batches = filtered.map_err(|error| TierError::Unreadable(error.to_string()))?;
-        if partition.prepend((run, &head), (from, to), batches, orders.latest()).await.is_err() {
+        if partition.prepend((run, &head), (from, to), batches, jobs.latest()).await.is_err() {
             return Ok(false);
         }
         to = from;

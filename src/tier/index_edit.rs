@@ -28,7 +28,7 @@ pub struct IndexEdit<'a> {
     changes: BTreeMap<TopicIdPartition, SpanChange>,
     /// The contents differ from the stored ones in more than the orders of their packs.
     is_changed: bool,
-    /// The order of a pack was raised.
+    /// The job of a pack was raised.
     has_searched: bool,
 }
 
@@ -81,9 +81,9 @@ impl<'a> IndexEdit<'a> {
             self.change_of(id).added = Some(added);
         }
         for (id, pack) in addition.packs.into_iter().filter_map(|id| Some((id, self.manifest.pack(id)?))) {
-            let (order, topics, bytes, garbage_since_ms) =
+            let (job, topics, bytes, garbage_since_ms) =
                 (pack.order, pack.topics, pack.bytes, garbage.get(&id).copied());
-            self.contents.packs.insert(id, IndexedPack { order, topics, bytes, garbage_since_ms });
+            self.contents.packs.insert(id, IndexedPack { order: job, topics, bytes, garbage_since_ms });
             self.commit.taken.push(id);
         }
         self.is_changed = true;
@@ -106,9 +106,9 @@ impl<'a> IndexEdit<'a> {
         live
     }
 
-    /// Records that a pack holds nothing which an order up to this one removes.
-    pub fn note_searched(&mut self, id: PackId, order: u32) {
-        self.contents.packs.entry(id).and_modify(|pack| pack.order = order);
+    /// Records that a pack holds nothing which a job up to this one removes.
+    pub fn note_searched(&mut self, id: PackId, job: u32) {
+        self.contents.packs.entry(id).and_modify(|pack| pack.order = job);
         self.has_searched = true;
     }
 
@@ -157,10 +157,10 @@ impl<'a> IndexEdit<'a> {
         }
         exhausted.iter().for_each(|(id, _)| _ = self.change_of(*id));
         let after = self.summary(&live);
-        let orders = self.contents.packs.values().map(|pack| pack.order);
-        // The summary has only the lowest order.
-        let has_new_orders = self.has_searched && orders.clone().min() != orders.max();
-        let is_changed = self.is_changed || !self.commit.dead.is_empty() || has_new_orders;
+        let jobs = self.contents.packs.values().map(|pack| pack.order);
+        // The summary has only the lowest job.
+        let has_new_jobs = self.has_searched && jobs.clone().min() != jobs.max();
+        let is_changed = self.is_changed || !self.commit.dead.is_empty() || has_new_jobs;
         let commit = IndexCommit { after, spans: self.changes.into_values().collect(), ..self.commit };
         EditedIndex { commit, contents: (is_changed && after.is_some()).then_some(self.contents), exhausted }
     }

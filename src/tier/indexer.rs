@@ -16,7 +16,7 @@ use crate::rewrite_plan::is_plain;
 use crate::rewriter::{Rewriter, RewrittenPack};
 use crate::search::PackSearch;
 use crate::shipping::Shipment;
-use crate::tally::OrderTally;
+use crate::tally::JobTally;
 use crate::tier_parts::{TierParts, has_indexes};
 use ottla_base::ids::{Offset, TopicId, TopicIdPartition, WallMillis};
 use ottla_config::{TopicSettings, later_settings};
@@ -121,7 +121,7 @@ impl Indexer {
         outcome
     }
 
-    /// The index, and whether it has to be read, or merely noted as clean for the open orders.
+    /// The index, and whether it has to be read, or merely noted as clean for the open jobs.
     fn next_due(
         &self,
         parts: &TierParts,
@@ -153,7 +153,7 @@ impl Indexer {
                 || search.is_some_and(|search| search.concerns(it.order, it.topics, it.garbage_since_ms.is_some()))
                 || digest(&encrypted, it).is_some_and(|digest| self.encrypted.get(&number) != Some(&digest));
             let visited = self.visited.get(&number).map(|(then, _)| *then);
-            // Under a stream of orders, those that no order waits for still get their turn.
+            // Under a stream of jobs, those that no job waits for still get their turn.
             let rank = (needs_reading, is_awaited && !is_stale, if is_awaited { it.order } else { 0 }, visited);
             ((needs_reading || is_awaited) && !has_failed).then_some((rank, (number, *it, needs_reading)))
         });
@@ -174,7 +174,7 @@ impl Indexer {
             return Ok(true);
         }
         rewriter.keys.follow(parts, &image).await?;
-        let (mut edit, mut tally) = (IndexEdit::new(&image.tier, number, contents), OrderTally::default());
+        let (mut edit, mut tally) = (IndexEdit::new(&image.tier, number, contents), JobTally::default());
         let live = edit.note_garbage(parts.env.wall_ms());
         let (mut moved, searched) = search_packs(parts, &image, &mut edit, &mut tally).await;
         let oldest_garbage_ms = parts.env.wall_ms() - parts.garbage_age_max().as_millis() as i64;
@@ -287,12 +287,12 @@ async fn apply_retention(parts: &TierParts, number: u32, contents: &IndexContent
     Ok(())
 }
 
-/// Searches the packs that an order waits for, for a while. Returns those with a match.
+/// Searches the packs that a job waits for, for a while. Returns those with a match.
 async fn search_packs(
     parts: &TierParts,
     image: &ClusterImage,
     edit: &mut IndexEdit<'_>,
-    tally: &mut OrderTally,
+    tally: &mut JobTally,
 ) -> (Vec<PackId>, Result<(), TierError>) {
     let (mut matches, mut outcome) = (Vec::new(), Ok(()));
     let Some(search) = PackSearch::of(image) else { return (matches, outcome) };
@@ -334,7 +334,7 @@ async fn rewrite(
     image: &ClusterImage,
     rewriter: &mut Rewriter,
     (edit, packs): (&mut IndexEdit<'_>, &[PackId]),
-    tally: &mut OrderTally,
+    tally: &mut JobTally,
 ) -> Result<(), TierError> {
     // A pack that stays begun for too long is abandoned.
     let deadline = parts.env.now() + SEARCH_TIME_MAX.max(parts.delete_delay() / 4);
@@ -366,7 +366,7 @@ async fn commit(parts: &TierParts, image: &ClusterImage, edited: EditedIndex) ->
         let id = parts.env.random_uuid();
         let (mut pack, run) = (PackWriter::new(id), parts.env.blocking(move || contents.encode(id)).await);
         summary.place = pack.add(vec![run])[0];
-        // It holds no records, so no order concerns it.
+        // It holds no records, so no job concerns it.
         Shipment::begin(parts, &parts.metadata.image(), pack, &PackKeys::default()).await?.arrival(parts).await?;
     }
     parts.change_manifest(ManifestChange::Index(Box::new(commit))).await

@@ -2,7 +2,7 @@
 //! active broker with the lowest id.
 //!
 //! Invariants: an object is deleted only if a committed record has made it unreachable, this keeper has seen that a
-//! delay ago, no restore point of this history needs it, and the prefix is this keeper's. An order that needs an object
+//! delay ago, no restore point of this history needs it, and the prefix is this keeper's. A job that needs an object
 //! deleted has the points deleted first. The delay is measured by this process alone, so no other clock can shorten it.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -14,17 +14,17 @@ use tokio::time::Instant;
 use crate::ownership::Ownership;
 use crate::restore_points::RestorePoints;
 use crate::search::removes_records;
-use crate::tier_parts::{ORDER_PAUSE, TierParts};
+use crate::tier_parts::{JOB_PAUSE, TierParts};
 use ottla_base::ids::KafkaUuid;
 use ottla_base::sabotage;
 use ottla_metadata::tier::{Pack, PackId, PackState, TierKey, TierStanding, indexes_of};
-use ottla_metadata::{ClusterImage, Order, OrderKind, TierChange, earlier_ids};
+use ottla_metadata::{ClusterImage, Job, JobKind, TierChange, earlier_ids};
 use ottla_tier_format::{TierError, TierWork};
 
 /// A begun pack is abandoned after two delays, and at the earliest after this or so many rounds.
 const BEGUN_MIN: Duration = Duration::from_secs(20);
 const BEGUN_ROUNDS: u32 = 30;
-/// Longer than the deadline of any PUT: what an order waits for a pack that is not committed.
+/// Longer than the deadline of any PUT: what a job waits for a pack that is not committed.
 const PUT_TIME: Duration = Duration::from_secs(180);
 /// So many delays pass before an abandoned pack is deleted.
 const ABANDONED_DELAYS: u32 = 6;
@@ -36,12 +36,12 @@ const DELETIONS_AT_ONCE: usize = 16;
 struct KeeperPlan {
     /// The begun packs to abandon.
     overdue: Vec<PackId>,
-    /// The packs to delete: those that no restore point needs, and those that an order needs deleted.
+    /// The packs to delete: those that no restore point needs, and those that a job needs deleted.
     expired: Vec<PackId>,
     condemned: Vec<PackId>,
     /// The keys of deleted topics that no restore point needs, or that were retired.
     spent_keys: Vec<u64>,
-    /// The open orders against which no pack is left, each with the keys that it destroys.
+    /// The open jobs against which no pack is left, each with the keys that it destroys.
     cleared: Vec<(u32, Vec<u64>)>,
 }
 
@@ -63,13 +63,13 @@ impl Keeper {
             parts.findings.lock().generation = None;
             meters.set_restore_point_ms(None);
             parts.note(TierWork::Keep, &Ok(()));
-            return parts.interval().min(ORDER_PAUSE);
+            return parts.interval().min(JOB_PAUSE);
         }
         meters.set_restore_point_ms(meters.restore_point_ms().or(Some(parts.env.wall_ms())));
         let outcome = self.keep(parts, &image).await;
         parts.note(TierWork::Keep, &outcome);
         match TierStanding::of(&parts.metadata.image()) {
-            standing if standing.awaits_manifest() => parts.interval().min(ORDER_PAUSE),
+            standing if standing.awaits_manifest() => parts.interval().min(JOB_PAUSE),
             _ if outcome == Ok(true) => Duration::ZERO,
             _ => parts.pause(&image),
         }
@@ -108,7 +108,7 @@ impl Keeper {
         let outcome = delete(parts, &packs[..packs.len().min(DELETIONS_PER_ROUND)], keys).await;
         let cleared = &mut parts.findings.lock().cleared;
         cleared.retain(|id, _| image.orders.by_id(*id).is_some_and(|state| state.tier.is_none()));
-        for (id, keys) in plan.cleared.into_iter().filter(|(id, _)| outcome.is_ok() && self.points.has_order(*id)) {
+        for (id, keys) in plan.cleared.into_iter().filter(|(id, _)| outcome.is_ok() && self.points.has_job(*id)) {
             cleared.entry(id).or_default().extend(keys);
         }
         outcome?.map_or(Ok(packs.len() > DELETIONS_PER_ROUND || !plan.condemned.is_empty()), Err)
@@ -121,8 +121,8 @@ impl Keeper {
             (id, known.copied().unwrap_or((pack.state, now)))
         });
         self.watched = watched.collect();
-        let open: Vec<&Order> = image.orders.open_in_tier().map(|state| &*state.order).collect();
-        let newest_removal = open.iter().rfind(|order| removes_records(order)).map_or(0, |order| order.id);
+        let open: Vec<&Job> = image.orders.open_in_tier().map(|state| &*state.order).collect();
+        let newest_removal = open.iter().rfind(|job| removes_records(job)).map_or(0, |job| job.id);
         let mut plan = KeeperPlan::default();
         for (id, (state, since)) in &self.watched {
             let (age, is_awaited) = (now - *since, image.tier.pack(*id).is_some_and(|it| it.order < newest_removal));
@@ -135,7 +135,7 @@ impl Keeper {
                 PackState::Abandoned => (age >= limit(ABANDONED_DELAYS * delay)
                     && (is_awaited || self.points.has_only_own_needs()))
                 .then_some(&mut plan.expired),
-                _ if findings.condemned.contains(id) => (age >= delay.min(ORDER_PAUSE)).then_some(&mut plan.condemned),
+                _ if findings.condemned.contains(id) => (age >= delay.min(JOB_PAUSE)).then_some(&mut plan.condemned),
                 _ => (is_early || (age >= delay.min(parts.step_max()) && self.points.may_delete(*id)))
                     .then_some(&mut plan.expired),
             };
@@ -144,10 +144,10 @@ impl Keeper {
         let order_of = |(id, pack): (PackId, &Pack)| findings.order_of(id, pack);
         let of_indexes = indexes_of(&image.tier).summaries().map(|(_, summary)| summary.order);
         let searched_to = image.tier.packs().map(order_of).chain(of_indexes).min().unwrap_or(u32::MAX);
-        let cleared = open.iter().filter(|order| !removes_records(order) || order.id <= searched_to);
-        let unreported = cleared.filter(|order| !findings.cleared.contains_key(&order.id));
-        plan.cleared = unreported.map(|order| (order.id, keys_retired_by(image, order))).collect();
-        let oldest_open = open.first().map_or(u32::MAX, |order| order.id);
+        let cleared = open.iter().filter(|job| !removes_records(job) || job.id <= searched_to);
+        let unreported = cleared.filter(|job| !findings.cleared.contains_key(&job.id));
+        plan.cleared = unreported.map(|job| (job.id, keys_retired_by(image, job))).collect();
+        let oldest_open = open.first().map_or(u32::MAX, |job| job.id);
         let is_spent = |(id, key): &(u64, TierKey)| {
             let retired_below = image.orders.retired_below(key.topic);
             // A broker may have made a key just before it learned that it is retired.
@@ -159,22 +159,20 @@ impl Keeper {
     }
 }
 
-/// True if the tier was not reached by this order.
-fn is_given_up(image: &ClusterImage, order: u32) -> bool {
-    image.orders.by_id(order).and_then(|state| state.tier.as_ref()).is_none_or(|report| report.is_given_up)
+/// True if the tier was not reached by this job.
+fn is_given_up(image: &ClusterImage, job: u32) -> bool {
+    image.orders.by_id(job).and_then(|state| state.tier.as_ref()).is_none_or(|report| report.is_given_up)
 }
 
-/// The keys that an order destroys once no pack is left against it.
-fn keys_retired_by(image: &ClusterImage, order: &Order) -> Vec<u64> {
-    let earlier =
-        if order.kind.retires() { earlier_ids(&image.topics, &order.topic_name, order.topic) } else { Vec::new() };
+/// The keys that a job destroys once no pack is left against it.
+fn keys_retired_by(image: &ClusterImage, job: &Job) -> Vec<u64> {
+    let earlier = if job.kind.retires() { earlier_ids(&image.topics, &job.topic_name, job.topic) } else { Vec::new() };
     let is_retired = |key: &TierKey| {
         let KafkaUuid(topic) = key.topic;
-        match order.kind {
-            OrderKind::RetireDeleted => order.hashes.binary_search(&topic).is_ok(),
+        match job.kind {
+            JobKind::RetireDeleted => job.hashes.binary_search(&topic).is_ok(),
             kind => {
-                earlier.contains(&key.topic)
-                    || (kind.retires() && key.topic == order.topic && key.generation < order.id)
+                earlier.contains(&key.topic) || (kind.retires() && key.topic == job.topic && key.generation < job.id)
             }
         }
     };

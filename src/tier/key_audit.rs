@@ -1,7 +1,7 @@
 //! Checks the keys of the tier by using them, and repairs what it can.
 //!
-//! Invariants: a key that an order has destroyed is never written again. A key is wrapped with a new root key only if
-//! an order says so, or every broker has that root key.
+//! Invariants: a key that a job has destroyed is never written again. A key is wrapped with a new root key only if
+//! a job says so, or every broker has that root key.
 
 use std::collections::BTreeMap;
 
@@ -35,12 +35,12 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
     Ok(failure)
 }
 
-/// Opens every key and the head of every restore point, and wraps them with the current root key if that `is_ordered`
+/// Opens every key and the head of every restore point, and wraps them with the current root key if that `is_requested`
 /// or safe. Publishes which root keys are needed, and fails if a key cannot be opened.
-pub async fn audit_keys(parts: &TierParts, is_ordered: bool) -> Result<(), TierError> {
+pub async fn audit_keys(parts: &TierParts, is_requested: bool) -> Result<(), TierError> {
     let (packs, image) = (parts.packs(), parts.metadata.image());
     let current = packs.keys().root().map(|root| root.fingerprint());
-    let current = current.filter(|root| is_ordered || has_root_key_everywhere(&image, root));
+    let current = current.filter(|root| is_requested || has_root_key_everywhere(&image, root));
     let current = current.and_then(|root| u64::from_str_radix(&root, 16).ok());
     let (mut uses, mut failure) = (BTreeMap::<u64, RootKeyUse>::new(), None);
     for (id, _) in image.tier.keys() {

@@ -75,7 +75,7 @@ fn start_task<S: Default + Send + 'static>(parts: &TierParts, round: fn(TierPart
     env.spawn(repeat(env.clone(), images, move |state| round(parts.clone(), state)));
 }
 
-/// Runs rounds for ever. A new order, or a change of the claim, ends a pause early.
+/// Runs rounds for ever. A new job, or a change of the claim, ends a pause early.
 async fn repeat<S: Default + Send + 'static>(
     env: Env,
     mut images: watch::Receiver<Arc<ClusterImage>>,
@@ -92,12 +92,12 @@ async fn repeat<S: Default + Send + 'static>(
             (PAUSE_AFTER_PANIC, S::default())
         });
         state = next;
-        let ordered = async {
+        let has_news = async {
             if images.wait_for(|image| news_of(image) != seen).await.is_err() {
                 std::future::pending::<()>().await;
             }
         };
-        env.timeout(pause, ordered).await;
+        env.timeout(pause, has_news).await;
     }
 }
 

@@ -9,13 +9,13 @@ use crate::tier_parts::TierParts;
 use ottla_base::ids::TopicId;
 use ottla_encryption::DataKey;
 use ottla_metadata::tier::TierKey;
-use ottla_metadata::{ClusterImage, OrderKind, ResourceKind};
+use ottla_metadata::{ClusterImage, JobKind, ResourceKind};
 use ottla_tier_format::TierError;
 
 /// The keys that one task writes with.
 #[derive(Default)]
 pub struct PackKeys {
-    /// The newest order when `made` was emptied.
+    /// The newest job when `made` was emptied.
     order: u32,
     /// Keys that this task has put into the bucket, and that the manifest does not have yet.
     made: BTreeMap<TierKey, DataKey>,
@@ -29,7 +29,7 @@ impl PackKeys {
         if self.order != image.orders.latest() {
             let mut new = image.orders.iter().rev().take_while(|state| state.order.id > self.order);
             let keys = parts.packs().keys();
-            if new.any(|state| state.order.kind == OrderKind::RotateRoot) && keys.root().is_some() {
+            if new.any(|state| state.order.kind == JobKind::RotateRoot) && keys.root().is_some() {
                 keys.reload_root().await?;
             }
             self.order = image.orders.latest();

@@ -1,8 +1,8 @@
 //! Every broker's share of the rewriting: it searches packs for erased records, and moves the live runs out of those
 //! that must go, so that the keeper can delete them. The keeper's also merges small runs and fills the indexes.
 //!
-//! Invariants: the packs that the oldest order waits for come first, and every step is recorded when it is done, so
-//! neither new orders nor failures starve an order. Two brokers may do the same work; the controller takes one result.
+//! Invariants: the packs that the oldest job waits for come first, and every step is recorded when it is done, so
+//! neither new jobs nor failures starve a job. Two brokers may do the same work; the controller takes one result.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -16,7 +16,7 @@ use crate::pack_keys::is_encrypted;
 use crate::rewrite_plan::{RunGroup, packs_with_garbage, plain_packs, run_limits, runs_of, small_runs};
 use crate::rewriter::{Rewriter, RewrittenPack};
 use crate::search::PackSearch;
-use crate::tally::OrderTally;
+use crate::tally::JobTally;
 use crate::tier_parts::{TierParts, has_indexes};
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::time_span;
@@ -122,7 +122,7 @@ impl Reclaimer {
         self.garbage = Some(garbage);
     }
 
-    /// Searches this broker's share of the packs that an order waits for. Dead ones are the keeper's.
+    /// Searches this broker's share of the packs that a job waits for. Dead ones are the keeper's.
     async fn search(
         &mut self,
         parts: &TierParts,
@@ -143,18 +143,18 @@ impl Reclaimer {
                 .filter(|it| search.waits_for(it.0))
                 .collect()
         };
-        waiting.sort_unstable_by_key(|(order, id, _)| (*order, *id));
-        let (mut clean, mut matches, mut tally, mut failure) = (Vec::new(), 0, OrderTally::default(), None);
-        for (order, id, pack) in waiting {
-            if !search.concerns(order, pack.topics, pack.topics != 0 && pack.live_bytes < pack.bytes) {
+        waiting.sort_unstable_by_key(|(job, id, _)| (*job, *id));
+        let (mut clean, mut matches, mut tally, mut failure) = (Vec::new(), 0, JobTally::default(), None);
+        for (job, id, pack) in waiting {
+            if !search.concerns(job, pack.topics, pack.topics != 0 && pack.live_bytes < pack.bytes) {
                 clean.push((id, search.latest));
             } else if failure.is_none() && matches < MATCHES_MAX && parts.env.now() < deadline {
-                match search.has_match(parts, id, (order, pack.bytes)).await {
+                match search.has_match(parts, id, (job, pack.bytes)).await {
                     Ok(false) => clean.push((id, search.latest)),
                     Ok(true) => {
                         parts.findings.lock().condemned.insert(id);
                         matches += usize::from(!pack.is_dead());
-                        tally.add_pack(search, order, if pack.is_dead() { 0 } else { pack.topics });
+                        tally.add_pack(search, job, if pack.is_dead() { 0 } else { pack.topics });
                     }
                     Err(why) => failure = Some(why),
                 }
@@ -186,8 +186,8 @@ impl Reclaimer {
         let moved: BTreeSet<PackId> = due.chain(&condemned).chain(&self.unwanted).copied().collect();
         let mut groups = runs_of(&image.tier, &moved);
         groups.sort_by_cached_key(|(_, runs)| {
-            let (id, order) = (runs[0].pack, image.tier.pack(runs[0].pack).map_or(0, |pack| pack.order));
-            (!condemned.contains(&id), order, id, runs[0].position)
+            let (id, job) = (runs[0].pack, image.tier.pack(runs[0].pack).map_or(0, |pack| pack.order));
+            (!condemned.contains(&id), job, id, runs[0].position)
         });
         if is_keeper && (is_survey || self.has_rewritten) {
             let is_free = |(_, runs): &RunGroup| runs.iter().all(|run| !moved.contains(&run.pack));
@@ -212,7 +212,7 @@ impl Reclaimer {
                 continue;
             };
             let (rewrites, removals): (Vec<_>, Vec<_>) = rewrites.into_iter().unzip();
-            let (taken, mut tally) = (shipment.commit(parts, Vec::new(), rewrites).await?, OrderTally::default());
+            let (taken, mut tally) = (shipment.commit(parts, Vec::new(), rewrites).await?, JobTally::default());
             removals.iter().zip(&taken).filter(|(_, is_taken)| **is_taken).for_each(|(it, _)| tally.add_records(it));
             tally.submit(parts).await;
             has_progress |= taken.contains(&true);

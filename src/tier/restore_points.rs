@@ -37,25 +37,25 @@ pub struct RestorePoints {
     written_ms: BTreeMap<RestorePointName, WallMillis>,
     /// Of this history's points, as far as it is known. That of the oldest is.
     unneeded: BTreeMap<RestorePointName, Unneeded>,
-    /// When the newest was written, its name, and its newest order. `None` until the other fields are valid.
+    /// When the newest was written, its name, and its newest job. `None` until the other fields are valid.
     newest: Option<(Instant, RestorePointName, u32)>,
     /// A point of another history is younger than the retention.
     has_young_foreign: bool,
 }
 
 impl RestorePoints {
-    /// True if the newest point is too old, is of another claim, or lacks an order.
+    /// True if the newest point is too old, is of another claim, or lacks a job.
     pub fn is_due(&self, parts: &TierParts, image: &ClusterImage) -> bool {
-        self.newest.is_none_or(|(then, name, order)| {
+        self.newest.is_none_or(|(then, name, job)| {
             parts.env.now() >= then + parts.restore_point_interval()
                 || name.generation != image.tier.owner.generation
-                || order < image.orders.latest()
+                || job < image.orders.latest()
         })
     }
 
-    /// True if the newest point has this order.
-    pub fn has_order(&self, id: u32) -> bool {
-        self.newest.is_some_and(|(.., order)| order >= id)
+    /// True if the newest point has this job.
+    pub fn has_job(&self, id: u32) -> bool {
+        self.newest.is_some_and(|(.., job)| job >= id)
     }
 
     /// True if no point of this history needs the dead pack.

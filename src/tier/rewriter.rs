@@ -15,7 +15,7 @@ use crate::search::neighbours;
 use crate::shipping::Shipment;
 use crate::tier_parts::{TierParts, has_indexes};
 use ottla_base::env::BoxFuture;
-use ottla_metadata::orders::erasures_in_tier;
+use ottla_metadata::jobs::erasures_in_tier;
 use ottla_metadata::tier::{PackId, RemoteKind, Run};
 use ottla_metadata::{ClusterImage, RunRewrite};
 use ottla_records::{BatchHeader, RemovedRecords};
@@ -81,8 +81,14 @@ impl Rewriter {
             }
             let start = image.tier.log(*remote).filter(|_| has_indexes(image)).map_or(0, |log| log.start);
             let (from, now_ms) = (runs[0].from.max(start), runs.iter().map(|run| run.max_timestamp).max().unwrap_or(0));
-            let (pack, id, order) = (pack.id(), remote.1, image.orders.latest());
-            reads.push(copy(parts, image, key.map(|key| RunPlan { pack, id, from, order, key, now_ms }), runs, read));
+            let (pack, id, job) = (pack.id(), remote.1, image.orders.latest());
+            reads.push(copy(
+                parts,
+                image,
+                key.map(|key| RunPlan { pack, id, from, order: job, key, now_ms }),
+                runs,
+                read,
+            ));
         }
         let (mut copies, mut rewrites, mut failures) = (stream::iter(reads).buffered(GROUPS_AT_ONCE), Vec::new(), 0);
         for (id, runs) in groups {
@@ -163,7 +169,7 @@ async fn copy(
                 batches.retain(|batch| BatchHeader::parse(batch).is_ok_and(|header| header.next_offset() > from));
                 let counts =
                     erasures.filter_all(&mut batches).map_err(|error| TierError::Unreadable(error.to_string()))?;
-                counts.into_iter().for_each(|(order, count)| *removed.entry(order).or_default() += count);
+                counts.into_iter().for_each(|(job, count)| *removed.entry(job).or_default() += count);
                 writer.push(batches, &head.aborted)?;
             }
             Ok::<_, TierError>((writer, removed))

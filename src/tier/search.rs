@@ -1,7 +1,7 @@
-//! Finds out whether a pack holds anything that an open order removes, in a live run or in a dead one.
+//! Finds out whether a pack holds anything that an open job removes, in a live run or in a dead one.
 //!
-//! Invariants: a pack counts as clean only if its table shows that no order concerns it, or every run that one concerns
-//! was read. An order also covers the deleted topics that had its topic's name.
+//! Invariants: a pack counts as clean only if its table shows that no job concerns it, or every run that one concerns
+//! was read. A job also covers the deleted topics that had its topic's name.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -11,7 +11,7 @@ use futures_util::{StreamExt, stream};
 use crate::tier_parts::TierParts;
 use ottla_base::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use ottla_metadata::tier::{PackId, Run, topic_bit};
-use ottla_metadata::{ClusterImage, Order, deleted_names, earlier_ids};
+use ottla_metadata::{ClusterImage, Job, deleted_names, earlier_ids};
 use ottla_records::{Erasure, Erasures};
 use ottla_tier_format::TierError;
 
@@ -25,50 +25,50 @@ const UNKNOWN_NAME: &str = "deleted";
 /// A run of a pack, and what is removed from it.
 type SuspectRun = (TopicIdPartition, Run, Erasures);
 
-/// The open orders that remove records, as of one image.
+/// The open jobs that remove records, as of one image.
 pub struct PackSearch {
     /// Each with the earlier ids of its topic's name.
-    orders: Vec<(Arc<Order>, Vec<TopicId>)>,
+    orders: Vec<(Arc<Job>, Vec<TopicId>)>,
     /// The topics whose names are known, deleted or not.
     named: BTreeSet<TopicId>,
-    /// A pack without a match holds nothing that an order up to this one removes.
+    /// A pack without a match holds nothing that a job up to this one removes.
     pub latest: u32,
 }
 
-/// True if the order removes records, or their older copies, from the tier.
-pub fn removes_records(order: &Order) -> bool {
-    order.kind.erases() || order.kind.retires()
+/// True if the job removes records, or their older copies, from the tier.
+pub fn removes_records(job: &Job) -> bool {
+    job.kind.erases() || job.kind.retires()
 }
 
 impl PackSearch {
-    /// `None` without such an order.
+    /// `None` without such a job.
     pub fn of(image: &ClusterImage) -> Option<PackSearch> {
-        PackSearch::for_orders(image, image.orders.open_in_tier().map(|state| &state.order))
+        PackSearch::for_jobs(image, image.orders.open_in_tier().map(|state| &state.order))
     }
 
-    pub fn for_orders<'a>(image: &ClusterImage, orders: impl Iterator<Item = &'a Arc<Order>>) -> Option<PackSearch> {
-        let with_ids = |order: &Arc<Order>| (order.clone(), earlier_ids(&image.topics, &order.topic_name, order.topic));
-        let orders: Vec<_> = orders.filter(|order| removes_records(order)).map(with_ids).collect();
-        (!orders.is_empty()).then(|| {
+    pub fn for_jobs<'a>(image: &ClusterImage, jobs: impl Iterator<Item = &'a Arc<Job>>) -> Option<PackSearch> {
+        let with_ids = |job: &Arc<Job>| (job.clone(), earlier_ids(&image.topics, &job.topic_name, job.topic));
+        let jobs: Vec<_> = jobs.filter(|job| removes_records(job)).map(with_ids).collect();
+        (!jobs.is_empty()).then(|| {
             let deleted = deleted_names(&image.topics).filter(|(_, name)| *name != UNKNOWN_NAME).map(|(id, _)| id);
             let named = image.topics.iter().map(|topic| topic.id).chain(deleted).collect();
-            PackSearch { orders, named, latest: image.orders.latest() }
+            PackSearch { orders: jobs, named, latest: image.orders.latest() }
         })
     }
 
-    /// True if an order waits for a pack, or an index, that is clean up to `order`.
-    pub fn waits_for(&self, order: u32) -> bool {
-        self.orders.last().is_some_and(|(newest, _)| order < newest.id)
+    /// True if a job waits for a pack, or an index, that is clean up to `order`.
+    pub fn waits_for(&self, job: u32) -> bool {
+        self.orders.last().is_some_and(|(newest, _)| job < newest.id)
     }
 
     /// False if such a pack or index, of the topics in `topics`, is clean without a look at it.
-    pub fn concerns(&self, order: u32, topics: u64, has_garbage: bool) -> bool {
-        self.later(order).any(|(it, _)| has_garbage || topics & topic_bit(it.topic) != 0)
+    pub fn concerns(&self, job: u32, topics: u64, has_garbage: bool) -> bool {
+        self.later(job).any(|(it, _)| has_garbage || topics & topic_bit(it.topic) != 0)
     }
 
-    /// The ids of the orders that wait for such a pack, and name one of the topics in `topics`.
-    pub fn orders_for(&self, order: u32, topics: u64) -> impl Iterator<Item = u32> {
-        self.later(order).filter(move |(it, _)| topics & topic_bit(it.topic) != 0).map(|(it, _)| it.id)
+    /// The ids of the jobs that wait for such a pack, and name one of the topics in `topics`.
+    pub fn jobs_for(&self, job: u32, topics: u64) -> impl Iterator<Item = u32> {
+        self.later(job).filter(move |(it, _)| topics & topic_bit(it.topic) != 0).map(|(it, _)| it.id)
     }
 
     /// True if the pack, which has so many `bytes` of runs, must be deleted. So must one that cannot be read.
@@ -76,25 +76,25 @@ impl PackSearch {
         &self,
         parts: &TierParts,
         pack: PackId,
-        (order, bytes): (u32, u32),
+        (job, bytes): (u32, u32),
     ) -> Result<bool, TierError> {
-        let searched = async { self.search(parts, parts.packs().table_after(pack, bytes).await?, order).await };
+        let searched = async { self.search(parts, parts.packs().table_after(pack, bytes).await?, job).await };
         match searched.await {
             Err(TierError::Missing(_) | TierError::Unreadable(_)) => Ok(true),
             outcome => outcome,
         }
     }
 
-    /// True if a run in the `table` of a pack, which is clean up to `order`, holds what an order removes.
+    /// True if a run in the `table` of a pack, which is clean up to `order`, holds what a job removes.
     pub async fn search(
         &self,
         parts: &TierParts,
         table: Vec<(TopicIdPartition, Run)>,
-        order: u32,
+        job: u32,
     ) -> Result<bool, TierError> {
         let mut suspects = Vec::new();
         for (id, run) in table {
-            let Some(erasures) = self.erasures(id, &run, order.max(run.order)) else { return Ok(true) };
+            let Some(erasures) = self.erasures(id, &run, job.max(run.order)) else { return Ok(true) };
             suspects.extend((!erasures.is_empty()).then_some((id, run, erasures)));
         }
         let reads: Vec<_> = neighbours(&suspects, |(_, run, _)| run).map(|runs| search_runs(parts, runs)).collect();
@@ -107,14 +107,14 @@ impl PackSearch {
         Ok(false)
     }
 
-    fn later(&self, order: u32) -> impl Iterator<Item = &(Arc<Order>, Vec<TopicId>)> {
-        self.orders.iter().filter(move |(it, _)| it.id > order)
+    fn later(&self, job: u32) -> impl Iterator<Item = &(Arc<Job>, Vec<TopicId>)> {
+        self.orders.iter().filter(move |(it, _)| it.id > job)
     }
 
-    /// What the orders after `order` remove from a run; `None` if the whole run must go, because its key is retired.
-    fn erasures(&self, id: TopicIdPartition, run: &Run, order: u32) -> Option<Erasures> {
+    /// What the jobs after `order` remove from a run; `None` if the whole run must go, because its key is retired.
+    fn erasures(&self, id: TopicIdPartition, run: &Run, job: u32) -> Option<Erasures> {
         let mut erasures = Vec::new();
-        for (it, earlier) in self.later(order) {
+        for (it, earlier) in self.later(job) {
             let is_named = it.topic == id.topic || earlier.contains(&id.topic);
             if is_named && it.kind.retires() {
                 return None;
@@ -123,8 +123,8 @@ impl PackSearch {
                 // A copy that has diverged from its log has records of earlier epochs beyond the end.
                 erasures.extend(it.erasure(id.partition).filter(|it| run.from < it.end || run.epoch < it.epoch));
             } else if it.kind.erases() && (is_named || !(id.topic.is_zero() || self.named.contains(&id.topic))) {
-                let (order, salt, hashes) = (it.id, it.salt, it.hashes.clone());
-                erasures.push(Erasure { order, salt, hashes, end: Offset::MAX, epoch: LeaderEpoch::MAX });
+                let (job, salt, hashes) = (it.id, it.salt, it.hashes.clone());
+                erasures.push(Erasure { order: job, salt, hashes, end: Offset::MAX, epoch: LeaderEpoch::MAX });
             }
         }
         Some(erasures.into_iter().collect())

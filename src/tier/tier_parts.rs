@@ -23,8 +23,8 @@ use ottla_tier_format::{Packs, Tier, TierError, TierWork};
 const DEFAULT_DELETE_DELAY: Duration = Duration::from_secs(600);
 /// With a lower delay than that, restore points are kept for so many delays.
 const DELAYS_PER_RETENTION: u32 = 6;
-/// The pause between rounds while an order is open.
-pub const ORDER_PAUSE: Duration = Duration::from_secs(1);
+/// The pause between rounds while a job is open.
+pub const JOB_PAUSE: Duration = Duration::from_secs(1);
 
 /// The broker, as the tasks of its tier see it.
 #[derive(Clone)]
@@ -43,22 +43,22 @@ pub struct TierParts {
 pub struct TierFindings {
     /// The generation of the claim, while this broker is the keeper and has confirmed it.
     pub(crate) generation: Option<i64>,
-    /// Packs that hold nothing which an order up to this one removes, where the image does not record that.
+    /// Packs that hold nothing which a job up to this one removes, where the image does not record that.
     pub(crate) searched: BTreeMap<PackId, u32>,
-    /// Packs that hold something which an open order removes.
+    /// Packs that hold something which an open job removes.
     pub(crate) condemned: BTreeSet<PackId>,
-    /// By order, the removed records and the rewritten packs that the controller has not counted.
+    /// By job, the removed records and the rewritten packs that the controller has not counted.
     pub(crate) untallied: BTreeMap<u32, (u64, u64)>,
-    /// The open orders against which nothing is left that the manifest names, each with the keys it has destroyed.
+    /// The open jobs against which nothing is left that the manifest names, each with the keys it has destroyed.
     pub(crate) cleared: BTreeMap<u32, Vec<u64>>,
     /// Since when the oldest dead bytes in the image's packs have been dead.
     pub(crate) garbage_since_ms: Option<WallMillis>,
 }
 
 impl TierFindings {
-    /// The newest order against which the pack is known to hold nothing.
+    /// The newest job against which the pack is known to hold nothing.
     pub(crate) fn order_of(&self, id: PackId, pack: &Pack) -> u32 {
-        self.searched.get(&id).map_or(pack.order, |order| pack.order.max(*order))
+        self.searched.get(&id).map_or(pack.order, |job| pack.order.max(*job))
     }
 }
 
@@ -101,9 +101,9 @@ impl TierParts {
         millis(self.config.load().broker().remote_log_manager_task_interval_ms).min(self.step_max())
     }
 
-    /// The same, but short while the tier has an order to carry out.
+    /// The same, but short while the tier has a job to carry out.
     pub(crate) fn pause(&self, image: &ClusterImage) -> Duration {
-        if image.orders.open_in_tier().next().is_some() { self.interval().min(ORDER_PAUSE) } else { self.interval() }
+        if image.orders.open_in_tier().next().is_some() { self.interval().min(JOB_PAUSE) } else { self.interval() }
     }
 
     pub(crate) fn restore_point_interval(&self) -> Duration {

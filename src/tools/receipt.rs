@@ -1,4 +1,4 @@
-//! The receipt of an order to erase records or to change keys: what was reached, what was not, and what no broker can.
+//! The receipt of a job to erase records or to change keys: what was reached, what was not, and what no broker can.
 //!
 //! Invariants: it claims only what a node or the tier has reported. It holds hashes of record keys, never a key. Pure.
 
@@ -7,7 +7,7 @@ use std::fmt;
 
 use serde::{Deserialize, Serialize};
 
-use ottla_admin::orders::{OrderAction, OrderFacts, OrderWork};
+use ottla_admin::jobs::{JobAction, JobDetails, JobWork};
 use ottla_base::phrases::{counted, grouped, printable};
 use ottla_base::timestamps::timestamp_text;
 
@@ -38,80 +38,76 @@ pub struct Receipt {
     pub is_complete: bool,
     pub reached: Vec<String>,
     pub not_reached: Vec<String>,
-    /// What no order can reach.
+    /// What no job can reach.
     pub out_of_reach: Vec<String>,
     /// Signs that an erasure did not do what was meant, such as keys that matched no record.
     #[serde(default)]
     pub warnings: Vec<String>,
-    pub order: OrderFacts,
+    pub order: JobDetails,
 }
 
 impl Receipt {
-    pub fn new(cluster_id: String, order: OrderFacts) -> Receipt {
-        let of_nodes = order.nodes.iter().map(|(node, work)| done(&order, &format!("node {node}"), work, "log"));
+    pub fn new(cluster_id: String, job: JobDetails) -> Receipt {
+        let of_nodes = job.nodes.iter().map(|(node, work)| done(&job, &format!("node {node}"), work, "log"));
         let reached = of_nodes
             .chain(
-                order
-                    .tier
-                    .iter()
-                    .filter(|work| !work.is_given_up)
-                    .map(|work| done(&order, "tiered storage", work, "pack")),
+                job.tier.iter().filter(|work| !work.is_given_up).map(|work| done(&job, "tiered storage", work, "pack")),
             )
             .collect();
-        let awaited = order.awaited.iter().map(|(node, is_away)| match is_away {
+        let awaited = job.awaited.iter().map(|(node, is_away)| match is_away {
             true => format!("node {node} is unavailable: it will run the job when it returns"),
             false => format!("node {node} has not finished"),
         });
         let departed = |node| format!("node {node} left the cluster without running the job: wipe its disks");
-        let mut not_reached: Vec<String> = awaited.chain(order.departed.iter().map(departed)).collect();
-        not_reached.extend(order.awaits_tier.then(|| "tiered storage has not finished".to_owned()));
-        if order.action == OrderAction::RotateRoot && root_keys(&order).len() > 1 {
+        let mut not_reached: Vec<String> = awaited.chain(job.departed.iter().map(departed)).collect();
+        not_reached.extend(job.awaits_tier.then(|| "tiered storage has not finished".to_owned()));
+        if job.action == JobAction::RotateRoot && root_keys(&job).len() > 1 {
             not_reached.push(OTHER_ROOTS.to_owned());
         }
-        let is_given_up = order.action != OrderAction::Rotate && order.tier.as_ref().is_some_and(|it| it.is_given_up);
+        let is_given_up = job.action != JobAction::Rotate && job.tier.as_ref().is_some_and(|it| it.is_given_up);
         not_reached.extend(is_given_up.then(|| OLD_TIER.to_owned()));
-        if not_reached.is_empty() && order.completed_ms.is_none() {
+        if not_reached.is_empty() && job.completed_ms.is_none() {
             not_reached.push("the controller has not marked the job as complete".to_owned());
         }
-        let out_of_reach: &[&str] = match order.action {
-            OrderAction::Erase => &[READABLE_BACKUPS, COPIES, OTHER_KEYS, MEMORY],
-            OrderAction::EraseAndRetire => &[OLD_RINGS, PLAIN_BACKUPS, COPIES, OTHER_KEYS, MEMORY],
-            OrderAction::Retire | OrderAction::RetireDeleted => &[OLD_RINGS, PLAIN_BACKUPS],
-            OrderAction::RotateRoot => &[OLD_ROOT],
-            OrderAction::Rotate => &[],
+        let out_of_reach: &[&str] = match job.action {
+            JobAction::Erase => &[READABLE_BACKUPS, COPIES, OTHER_KEYS, MEMORY],
+            JobAction::EraseAndRetire => &[OLD_RINGS, PLAIN_BACKUPS, COPIES, OTHER_KEYS, MEMORY],
+            JobAction::Retire | JobAction::RetireDeleted => &[OLD_RINGS, PLAIN_BACKUPS],
+            JobAction::RotateRoot => &[OLD_ROOT],
+            JobAction::Rotate => &[],
         };
         let out_of_reach = out_of_reach.iter().map(ToString::to_string).collect();
         let is_complete = not_reached.is_empty();
-        let warnings = unmatched_keys(&order).filter(|_| is_complete).into_iter().collect();
-        Receipt { cluster_id, is_complete, reached, not_reached, out_of_reach, warnings, order }
+        let warnings = unmatched_keys(&job).filter(|_| is_complete).into_iter().collect();
+        Receipt { cluster_id, is_complete, reached, not_reached, out_of_reach, warnings, order: job }
     }
 }
 
 /// The fingerprints of the root keys that the nodes and the tier have reported.
-pub fn root_keys(order: &OrderFacts) -> BTreeSet<&str> {
-    let work = order.nodes.iter().map(|(_, work)| work).chain(&order.tier);
+pub fn root_keys(job: &JobDetails) -> BTreeSet<&str> {
+    let work = job.nodes.iter().map(|(_, work)| work).chain(&job.tier);
     work.map(|work| work.root.as_str()).filter(|root| !root.is_empty()).collect()
 }
 
-/// What an order asks for: `erase 2 keys from topic orders`.
-pub fn order_text(order: &OrderFacts) -> String {
-    let (topic, keys) = (printable(&order.topic), counted(order.keys, "key"));
-    match order.action {
-        OrderAction::Erase => format!("erase {keys} from topic {topic}"),
-        OrderAction::EraseAndRetire => format!("erase {keys} from topic {topic}, and retire its encryption keys"),
-        OrderAction::Rotate => format!("rotate the encryption key of topic {topic}"),
-        OrderAction::Retire => format!("retire the encryption keys of topic {topic}"),
-        OrderAction::RotateRoot => "rotate the root key".to_owned(),
-        OrderAction::RetireDeleted => "retire the encryption keys of deleted topics".to_owned(),
+/// What a job asks for: `erase 2 keys from topic orders`.
+pub fn job_text(job: &JobDetails) -> String {
+    let (topic, keys) = (printable(&job.topic), counted(job.keys, "key"));
+    match job.action {
+        JobAction::Erase => format!("erase {keys} from topic {topic}"),
+        JobAction::EraseAndRetire => format!("erase {keys} from topic {topic}, and retire its encryption keys"),
+        JobAction::Rotate => format!("rotate the encryption key of topic {topic}"),
+        JobAction::Retire => format!("retire the encryption keys of topic {topic}"),
+        JobAction::RotateRoot => "rotate the root key".to_owned(),
+        JobAction::RetireDeleted => "retire the encryption keys of deleted topics".to_owned(),
     }
 }
 
 impl fmt::Display for Receipt {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Receipt { cluster_id, order, .. } = self;
-        writeln!(f, "Job {} in cluster {}: {}.", order.id, printable(cluster_id), order_text(order))?;
-        write!(f, "Started at {}; ", timestamp_text(order.given_ms))?;
-        match order.completed_ms.filter(|_| self.is_complete) {
+        let Receipt { cluster_id, order: job, .. } = self;
+        writeln!(f, "Job {} in cluster {}: {}.", job.id, printable(cluster_id), job_text(job))?;
+        write!(f, "Started at {}; ", timestamp_text(job.given_ms))?;
+        match job.completed_ms.filter(|_| self.is_complete) {
             Some(at_ms) => write!(f, "completed at {}.", timestamp_text(at_ms))?,
             None => write!(f, "NOT COMPLETE.")?,
         }
@@ -130,28 +126,28 @@ impl fmt::Display for Receipt {
 }
 
 /// Reports count records, not keys. A key that matched has at least one record in some report, which gives a bound.
-fn unmatched_keys(order: &OrderFacts) -> Option<String> {
-    let work = order.nodes.iter().map(|(_, work)| work).chain(&order.tier);
+fn unmatched_keys(job: &JobDetails) -> Option<String> {
+    let work = job.nodes.iter().map(|(_, work)| work).chain(&job.tier);
     let removed = work.fold(0, |sum: u64, work| sum.saturating_add(work.records_removed));
-    let unmatched = (order.keys as u64).checked_sub(removed).filter(|count| *count > 0)?;
+    let unmatched = (job.keys as u64).checked_sub(removed).filter(|count| *count > 0)?;
     Some(match removed {
         0 => format!("no key matched, so no record was removed. {CHECK_KEYS}"),
         _ => {
-            format!("at least {} of {} matched no record. {CHECK_KEYS}", grouped(unmatched), counted(order.keys, "key"))
+            format!("at least {} of {} matched no record. {CHECK_KEYS}", grouped(unmatched), counted(job.keys, "key"))
         }
     })
 }
 
-fn done(order: &OrderFacts, who: &str, work: &OrderWork, place: &str) -> String {
+fn done(job: &JobDetails, who: &str, work: &JobWork, place: &str) -> String {
     let (records, places) = (counted(work.records_removed, "record"), counted(work.places, place));
     let destroyed = format!("{} destroyed", counted(work.keys_destroyed.len(), "encryption key"));
-    let what = match order.action {
-        OrderAction::Erase => format!("{records} removed, {places} processed"),
-        OrderAction::EraseAndRetire => format!("{records} removed, {places} processed, {destroyed}"),
-        OrderAction::Retire => format!("{places} processed, {destroyed}"),
-        OrderAction::RetireDeleted => destroyed,
-        OrderAction::Rotate => "new data is encrypted with the new key".to_owned(),
-        OrderAction::RotateRoot => format!("keys are wrapped by root key {}", work.root),
+    let what = match job.action {
+        JobAction::Erase => format!("{records} removed, {places} processed"),
+        JobAction::EraseAndRetire => format!("{records} removed, {places} processed, {destroyed}"),
+        JobAction::Retire => format!("{places} processed, {destroyed}"),
+        JobAction::RetireDeleted => destroyed,
+        JobAction::Rotate => "new data is encrypted with the new key".to_owned(),
+        JobAction::RotateRoot => format!("keys are wrapped by root key {}", work.root),
     };
     format!("{who}, at {}: {what}", timestamp_text(work.at_ms))
 }

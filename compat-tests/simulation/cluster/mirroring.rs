@@ -40,7 +40,7 @@ pub enum MirrorSide {
 
 /// When the stop is ordered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum StopOrder {
+pub enum CutoverCommand {
     /// As the runbook says: once the source has no clients.
     AfterClients,
     /// At this time, while the source still has clients.
@@ -61,7 +61,7 @@ pub enum SourceLoss {
 pub struct MirrorPlan {
     /// How long after the topics the mirror is created.
     pub starts_ms: u64,
-    pub stop: StopOrder,
+    pub stop: CutoverCommand,
     pub loss: SourceLoss,
     /// The source has many elections in a row.
     pub elects_often: bool,
@@ -111,7 +111,7 @@ impl MirrorPlan {
         let at = rng.random_range(23_000..SOURCE_LOAD_ENDS_MS);
         MirrorPlan {
             starts_ms: rng.random_range(0..3_000),
-            stop: pick(rng, &[StopOrder::AfterClients, StopOrder::Early(at), StopOrder::Forced(at)]),
+            stop: pick(rng, &[CutoverCommand::AfterClients, CutoverCommand::Early(at), CutoverCommand::Forced(at)]),
             loss: pick(rng, &[SourceLoss::None, SourceLoss::UncleanElection, SourceLoss::Deletion]),
             elects_often: rng.random(),
             has_native: rng.random(),
@@ -151,7 +151,7 @@ impl MirrorPlan {
         if self.loss != SourceLoss::None {
             plan.keep_apart(12_000, 22_000);
         }
-        if let StopOrder::Forced(at) = self.stop {
+        if let CutoverCommand::Forced(at) = self.stop {
             plan.keep_apart(at - rng.random_range(0..1_000), SOURCE_CALM_MS);
         }
         plan.heal()

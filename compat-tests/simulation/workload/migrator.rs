@@ -18,7 +18,7 @@ use ottla::client::{Address, Connector, Destination, KafkaClient, PartitionName,
 use ottla::env::Env;
 use ottla::metadata::MirroredTopic;
 use ottla::records::BatchBuilder;
-use ottla_admin::mirrors::{MirrorAction, MirrorOrder, MirrorSource, TopicPatterns};
+use ottla_admin::mirrors::{MirrorAction, MirrorCommand, MirrorSource, TopicPatterns};
 
 use super::admin::{allow_internal_topics, create, create_as, elect, reassign_to};
 use super::committer::{Membership, commit, find_coordinator};
@@ -27,7 +27,7 @@ use crate::checkers::{TOPICS, Verdict, ensure, topic_partitions};
 use crate::client::{Client, TIMEOUT, WALL_START_MS};
 use crate::cluster::Cluster;
 use crate::cluster::copies::checked_partitions;
-use crate::cluster::mirroring::{FRAGILE, MIRROR, Migration, SourceLoss, StopOrder};
+use crate::cluster::mirroring::{CutoverCommand, FRAGILE, MIRROR, Migration, SourceLoss};
 use crate::net::SimulatedNet;
 use crate::requests::{code, text, version};
 
@@ -120,12 +120,12 @@ impl Migrator {
                 self.order(&copy, MirrorAction::Recover(all.clone())).await;
             }
             let (is_due, force) = match migration.plan.stop {
-                StopOrder::AfterClients => (migration.hosts_busy.get() == 0, false),
-                StopOrder::Early(at) => (migration.copy.run.now_ms() >= at, false),
-                StopOrder::Forced(at) => (migration.copy.run.now_ms() >= at, true),
+                CutoverCommand::AfterClients => (migration.hosts_busy.get() == 0, false),
+                CutoverCommand::Early(at) => (migration.copy.run.now_ms() >= at, false),
+                CutoverCommand::Forced(at) => (migration.copy.run.now_ms() >= at, true),
             };
             if is_due && !is_ordered {
-                if migration.plan.stop == StopOrder::AfterClients && !std::mem::replace(&mut has_committed, true) {
+                if migration.plan.stop == CutoverCommand::AfterClients && !std::mem::replace(&mut has_committed, true) {
                     self.commit_last().await;
                 }
                 migration.checker.borrow_mut().stop_asked(&migration.source);
@@ -157,7 +157,7 @@ impl Migrator {
     /// True if it is accepted.
     async fn order(&self, copy: &KafkaClient, action: MirrorAction) -> bool {
         self.note(format_args!("orders {action:?}"));
-        let answer = copy.ask(Destination::Any, &MirrorOrder { mirror: MIRROR.to_owned(), action }).await;
+        let answer = copy.ask(Destination::Any, &MirrorCommand { mirror: MIRROR.to_owned(), action }).await;
         self.note(format_args!("the order is answered with {answer:?}"));
         answer.is_ok()
     }
@@ -212,10 +212,10 @@ impl Migrator {
             images.all(|image| MirroredTopic::named(&image, FRAGILE).is_some_and(|note| !note.is_closed()))
         };
         wait_until(|| hosts_busy.get() == 0 && has_heard()).await;
-        if plan.stop != StopOrder::AfterClients {
+        if plan.stop != CutoverCommand::AfterClients {
             self.forget_uncopied()?;
         }
-        if matches!(plan.stop, StopOrder::Forced(_)) {
+        if matches!(plan.stop, CutoverCommand::Forced(_)) {
             self.check_group().await?;
         }
         self.note(format_args!("the clients move"));

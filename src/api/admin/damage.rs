@@ -1,4 +1,4 @@
-//! The order to give up the damaged records of a partition that this broker leads.
+//! The request to give up the damaged records of a partition that this broker leads.
 
 use crate::context::Context;
 use ottla_admin::damage::SkipDamaged;
@@ -7,8 +7,8 @@ use ottla_base::ids::Offset;
 use ottla_partitions::{DiskCare, describe_offsets};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-pub(super) async fn skip(ctx: &Context, order: SkipDamaged) -> Result<Vec<(Offset, Offset)>, ApiError> {
-    let SkipDamaged { topic: name, partition: index, is_forced } = order;
+pub(super) async fn skip(ctx: &Context, request: SkipDamaged) -> Result<Vec<(Offset, Offset)>, ApiError> {
+    let SkipDamaged { topic: name, partition: index, is_forced } = request;
     ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
     ctx.require(Operation::Delete, ResourceType::Topic, &name)?;
     let (image, refused) = (ctx.services.metadata.image(), |code| ApiError::new(code, format!("{name}-{index}")));

@@ -1,17 +1,19 @@
-//! Orders to mirrors, and their state without the topics and groups that the client may not describe.
+//! Commands to mirrors, and their state without the topics and groups that the client may not describe.
 
 use crate::context::Context;
 use crate::mirror_desk::MirrorDesk;
-use ottla_admin::mirrors::{MembershipInquiry, MirrorAction, MirrorNotice, MirrorOrder, MirrorsInquiry, MirrorsReport};
+use ottla_admin::mirrors::{
+    MembershipInquiry, MirrorAction, MirrorCommand, MirrorNotice, MirrorsInquiry, MirrorsReport,
+};
 use ottla_admin::standby::{CredentialsInquiry, TakenTopic, Takeover, TakeoverInquiry, UserCredential};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::KafkaUuid;
 use ottla_metadata::{Failback, MirrorDefinition, MirroredTopic, credentials_of, mirrored_copies};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// A mirror creates ACLs, so an order needs the right to do that.
-pub(super) async fn order(ctx: &Context, order: MirrorOrder) -> Result<Vec<String>, ApiError> {
-    let what = match &order.action {
+/// A mirror creates ACLs, so a command needs the right to do that.
+pub(super) async fn command(ctx: &Context, command: MirrorCommand) -> Result<Vec<String>, ApiError> {
+    let what = match &command.action {
         MirrorAction::Create(_) => "created".to_owned(),
         MirrorAction::Alter(_) => "altered".to_owned(),
         MirrorAction::Delete => "deleted".to_owned(),
@@ -20,7 +22,7 @@ pub(super) async fn order(ctx: &Context, order: MirrorOrder) -> Result<Vec<Strin
         }
         other => format!("received command {other:?}"),
     };
-    let (mirror, taken) = (order.mirror.clone(), (desk(ctx, Operation::Alter)?.order)(order));
+    let (mirror, taken) = (command.mirror.clone(), (desk(ctx, Operation::Alter)?.order)(command));
     let change =
         ctx.administer(
             |_, log| async move { taken.await.inspect(|_| log.note(format_args!("mirror {mirror:?} {what}"))) },

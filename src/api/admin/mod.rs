@@ -11,10 +11,10 @@ mod balancing;
 mod clients;
 mod damage;
 mod groups;
+mod jobs;
 mod loads;
 mod mirrors;
 mod nodes;
-mod orders;
 mod refusals;
 mod roles;
 mod tier;
@@ -33,10 +33,10 @@ use ottla_admin::damage::SkipDamaged;
 use ottla_admin::framing::{ANSWER_BYTES_MAX, AnswerHead, INQUIRY_API, QUESTION_BYTES_MAX, split_question};
 use ottla_admin::group_pages::GroupPageInquiry;
 use ottla_admin::groups::{FindUnread, InspectGroup, ListGroupOverviews};
+use ottla_admin::jobs::{JobPageInquiry, JobsInquiry, KeysInquiry, LedEndsInquiry, StartJob};
 use ottla_admin::loads::{PartitionLoadsInquiry, TopicLoadsInquiry};
-use ottla_admin::mirrors::{MembershipInquiry, MirrorOrder, MirrorsInquiry};
+use ottla_admin::mirrors::{MembershipInquiry, MirrorCommand, MirrorsInquiry};
 use ottla_admin::nodes::NodeStatusInquiry;
-use ottla_admin::orders::{GiveOrder, KeysInquiry, LedEndsInquiry, OrderPageInquiry, OrdersInquiry};
 use ottla_admin::refusals::RefusalsInquiry;
 use ottla_admin::roles::RolesInquiry;
 use ottla_admin::standby::{CredentialsInquiry, TakeoverInquiry};
@@ -66,15 +66,15 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         RefusalsInquiry::NAME => run(ctx, json, refusals::answer).await,
         BalancingInquiry::NAME => run(ctx, json, balancing::answer).await,
         MirrorsInquiry::NAME => run(ctx, json, mirrors::report).await,
-        MirrorOrder::NAME => run(ctx, json, mirrors::order).await,
+        MirrorCommand::NAME => run(ctx, json, mirrors::order).await,
         MembershipInquiry::NAME => run(ctx, json, mirrors::membership).await,
         TakeoverInquiry::NAME => run(ctx, json, mirrors::takeover).await,
         CredentialsInquiry::NAME => run(ctx, json, mirrors::credentials).await,
-        GiveOrder::NAME => run(ctx, json, orders::give).await,
-        OrdersInquiry::NAME => run(ctx, json, orders::list).await,
-        OrderPageInquiry::NAME => run(ctx, json, orders::page).await,
-        LedEndsInquiry::NAME => run(ctx, json, orders::led_ends).await,
-        KeysInquiry::NAME => run(ctx, json, orders::keys).await,
+        StartJob::NAME => run(ctx, json, jobs::give).await,
+        JobsInquiry::NAME => run(ctx, json, jobs::list).await,
+        JobPageInquiry::NAME => run(ctx, json, jobs::page).await,
+        LedEndsInquiry::NAME => run(ctx, json, jobs::led_ends).await,
+        KeysInquiry::NAME => run(ctx, json, jobs::keys).await,
         UpgradeInquiry::NAME => run(ctx, json, upgrade::report).await,
         SkipDamaged::NAME => run(ctx, json, damage::skip).await,
         _ => Err(ApiError::new(ErrorCode::UnsupportedVersion, "the broker's version does not support this request")),

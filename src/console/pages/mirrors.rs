@@ -1,4 +1,4 @@
-//! The mirrors of other clusters: how far their topics are, and what is wrong or left out. Orders are commands.
+//! The mirrors of other clusters: how far their topics are, and what is wrong or left out. Changes need the CLI.
 
 use maud::{Markup, html};
 

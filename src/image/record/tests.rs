@@ -11,7 +11,7 @@ use proptest::prelude::*;
 
 use super::*;
 use crate::brokers::Endpoint;
-use crate::orders::{Order, OrderKind};
+use crate::jobs::{Job, JobKind};
 use crate::tier::{RemoteKind, Run};
 use ottla_base::ids::TopicIdPartition;
 use ottla_security::Secret;
@@ -338,9 +338,9 @@ fn samples() -> Vec<MetadataRecord> {
                 order: 1,
             }],
         }),
-        MetadataRecord::Order(OrderChange::Given(Arc::new(Order {
+        MetadataRecord::Order(JobChange::Given(Arc::new(Job {
             id: 1,
-            kind: OrderKind::EraseAndRetire,
+            kind: JobKind::EraseAndRetire,
             given_ms: 2,
             salt: 3,
             topic: KafkaUuid(4),

@@ -32,7 +32,7 @@ pub struct Run {
     pub max_timestamp: WallMillis,
     /// The tier key that encrypts it; 0 if it is plain.
     pub key: u64,
-    /// The orders up to this one have been applied to it.
+    /// The jobs up to this one have been applied to it.
     pub order: u32,
 }
 
@@ -87,7 +87,7 @@ pub enum PackState {
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Pack {
     pub state: PackState,
-    /// It holds nothing that an order up to this one removes: the newest when it was made, or last searched.
+    /// It holds nothing that a job up to this one removes: the newest when it was made, or last searched.
     pub order: u32,
     /// Once it is committed: the [`topic_bit`] of each topic that it was written with.
     pub topics: u64,

@@ -61,7 +61,7 @@ pub struct IndexSummary {
     /// The `topic_bit` of each topic in its packs, and of those with live runs that are not encrypted.
     pub topics: u64,
     pub plain_topics: u64,
-    /// None of its packs holds anything that an order up to this one removes.
+    /// None of its packs holds anything that a job up to this one removes.
     pub order: u32,
     /// Since when one of its packs has had dead bytes.
     pub garbage_since_ms: Option<WallMillis>,
@@ -83,7 +83,7 @@ pub enum IndexRecord {
     Index { number: u32, summary: Option<IndexSummary> },
     /// A tiered log has this start and this span. The runs that the span covers leave the image.
     Span { id: TopicIdPartition, start: Offset, span: Option<Arc<IndexedSpan>> },
-    /// A pack in the image was searched, and holds nothing that an order up to this one removes.
+    /// A pack in the image was searched, and holds nothing that a job up to this one removes.
     PackSearched { id: PackId, order: u32 },
 }
 
@@ -182,10 +182,10 @@ impl IndexRecord {
                 out.i64(*start);
                 out.optional(span.as_deref(), put_span);
             }
-            IndexRecord::PackSearched { id, order } => {
+            IndexRecord::PackSearched { id, order: job } => {
                 out.u8(3);
                 out.uuid(*id);
-                out.u32(*order);
+                out.u32(*job);
             }
         }
     }
@@ -205,11 +205,12 @@ impl IndexRecord {
 }
 
 fn put_summary(out: &mut FieldWriter, summary: &IndexSummary) {
-    let IndexSummary { runs, packs, stored_bytes, live_bytes, topics, plain_topics, order, removals, .. } = *summary;
+    let IndexSummary { runs, packs, stored_bytes, live_bytes, topics, plain_topics, order: job, removals, .. } =
+        *summary;
     summary.place.encode(out);
     [runs, packs].into_iter().for_each(|field| out.u32(field));
     [stored_bytes, live_bytes, topics, plain_topics].into_iter().for_each(|field| out.u64(field));
-    out.u32(order);
+    out.u32(job);
     out.optional(summary.garbage_since_ms, FieldWriter::i64);
     out.u32(removals);
 }

@@ -77,11 +77,11 @@ impl TierRecord {
                     out.u32(key.generation);
                 });
             }
-            TierRecord::Pack { id, state, order, topics, bytes } => {
+            TierRecord::Pack { id, state, order: job, topics, bytes } => {
                 out.u8(3);
                 out.uuid(*id);
                 out.u8(*state as u8);
-                out.u32(*order);
+                out.u32(*job);
                 out.u64(*topics);
                 out.u32(*bytes);
             }

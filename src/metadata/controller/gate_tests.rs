@@ -4,10 +4,10 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use super::acls::CreateAcls;
-use super::balancing::orders::{BalancePolicy, Goals};
 use super::balancing::planner::{Hindrance, MovePlan, plan};
+use super::balancing::requests::{BalancePolicy, Goals};
 use super::features::{FeatureUpdate, UpdateFeatures, UpgradeType};
-use super::orders::{ChangeOrders, NewOrder, OrderRequest};
+use super::jobs::{ChangeJobs, JobRequest, NewJob};
 use super::partitions::{CreatePartitions, Growth, MutationQuota};
 use super::reassignments::{ReassignPartitions, Reassignment};
 use super::registrations::{JoinCluster, Registration, UnregisterBroker};
@@ -22,7 +22,7 @@ use crate::gate::capabilities::{declarations, flag, replicas_of};
 use crate::gate::features::{BALANCING, ENCRYPT, TIERED};
 use crate::gate::levels::NodeLevels;
 use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
-use ottla_admin::orders::OrderAction;
+use ottla_admin::jobs::JobAction;
 use ottla_base::error::ApiError;
 use ottla_base::ids::{BrokerId, KafkaUuid, internal_topics};
 use ottla_base::version::{LATEST_LEVEL, OTTLA_VERSION};
@@ -128,8 +128,8 @@ impl Cluster {
 
     fn rotate_root(&mut self) -> Outcome {
         let salt = self.fresh_id().0;
-        let order = NewOrder { action: OrderAction::RotateRoot, salt, topic: 0, hashes: vec![], ends: vec![] };
-        self.decide(ChangeOrders { request: OrderRequest::Give(order), now_ms: 0 })?.map(drop)
+        let job = NewJob { action: JobAction::RotateRoot, salt, topic: 0, hashes: vec![], ends: vec![] };
+        self.decide(ChangeJobs { request: JobRequest::Give(job), now_ms: 0 })?.map(drop)
     }
 
     fn claim_tier(&mut self) -> Outcome {

@@ -14,7 +14,7 @@ use crate::controller::tier::{claim, refused};
 use ottla_base::error::ApiError;
 use ottla_base::ids::TopicIdPartition;
 use ottla_image::fields::FieldReader;
-use ottla_image::orders::OrderChange;
+use ottla_image::jobs::JobChange;
 use ottla_image::partitions::PartitionChange;
 use ottla_image::record::RECORD_BYTES_MIN;
 use ottla_image::tier::{
@@ -31,9 +31,9 @@ const EPOCH_STEPS_MAX: usize = 100_000;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ManifestChange {
     Notes(Vec<(TierNote, i64)>),
-    /// Adds the records that were removed, and the packs that were rewritten, to the counts of each open order.
+    /// Adds the records that were removed, and the packs that were rewritten, to the counts of each open job.
     Tally(Vec<(u32, u64, u64)>),
-    /// Each of these packs holds nothing that an order up to this one removes.
+    /// Each of these packs holds nothing that a job up to this one removes.
     Searched(Vec<(PackId, u32)>),
     Index(Box<IndexCommit>),
     /// Replaces the claim, if it still is `before`. A cluster that becomes the owner starts a new history.
@@ -42,7 +42,7 @@ pub enum ManifestChange {
         after: TierOwner,
         standing: TierStanding,
     },
-    /// An encoded list of records that bring the manifest, its topics and the orders up to date.
+    /// An encoded list of records that bring the manifest, its topics and the jobs up to date.
     Adopt(Vec<u8>),
 }
 
@@ -57,7 +57,7 @@ pub struct IndexCommit {
     /// The packs that it lists from now on: committed ones from the image, and begun ones that were written for it.
     pub taken: Vec<PackId>,
     pub written: Vec<PackId>,
-    /// The packs that it no longer lists, each with its order, topics and bytes. They wait in the image for deletion.
+    /// The packs that it no longer lists, each with its job, topics and bytes. They wait in the image for deletion.
     pub dead: Vec<(PackId, u32, u64, u32)>,
     pub spans: Vec<SpanChange>,
 }
@@ -85,8 +85,8 @@ impl ControllerRequest for ManifestChange {
             ManifestChange::Notes(notes) => notes.into_iter().map(|(note, it)| note.record(Some(it)).into()).collect(),
             ManifestChange::Tally(counts) => tally(image, counts),
             ManifestChange::Searched(packs) => {
-                let is_news = |(id, order): &(PackId, u32)| image.tier.pack(*id).is_some_and(|it| it.order < *order);
-                let record = |(id, order)| ClusterRecord::TierIndex(IndexRecord::PackSearched { id, order });
+                let is_news = |(id, job): &(PackId, u32)| image.tier.pack(*id).is_some_and(|it| it.order < *job);
+                let record = |(id, job)| ClusterRecord::TierIndex(IndexRecord::PackSearched { id, order: job });
                 packs.into_iter().filter(is_news).map(record).collect()
             }
             ManifestChange::Index(commit) => commit_index(image, *commit).map_err(refused)?,
@@ -152,7 +152,7 @@ fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, Str
     let is_allowed = |record: &ClusterRecord| match record.base() {
         Some(MetadataRecord::Tier(record)) => !matches!(record, TierRecord::Owner(_)),
         Some(MetadataRecord::Config { kind, .. }) => *kind == ResourceKind::Topic,
-        Some(MetadataRecord::Order(change)) => matches!(change, OrderChange::Given(_)),
+        Some(MetadataRecord::Order(change)) => matches!(change, JobChange::Given(_)),
         Some(record) => matches!(record, MetadataRecord::Topic { .. } | MetadataRecord::Partition { .. }),
         None => matches!(record, ClusterRecord::TierIndex(_)),
     };
@@ -175,8 +175,8 @@ fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<Cluster
         return Err(format!("an upload for index {number} was abandoned"));
     }
     let mut records = Vec::from_iter(place.map(|place| {
-        let (order, bytes) = (image.orders.latest(), place.length);
-        of_tier(Pack { state: PackState::Committed, order, topics: 0, bytes, live_bytes: 0 }.record(place.pack))
+        let (job, bytes) = (image.orders.latest(), place.length);
+        of_tier(Pack { state: PackState::Committed, order: job, topics: 0, bytes, live_bytes: 0 }.record(place.pack))
     }));
     let (packs, mut removals) = (BTreeSet::from_iter(taken.iter().copied()), current.map_or(0, |it| it.removals));
     removals = removals.saturating_sub(before.map_or(0, |it| it.removals));
@@ -194,8 +194,9 @@ fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<Cluster
     records.extend(taken.into_iter().chain(written).map(|id| of_tier(TierRecord::RemovePack { id })));
     let dead = dead.into_iter().filter(|(id, ..)| state(id).is_none());
     let state = PackState::Committed;
-    records
-        .extend(dead.map(|(id, order, topics, bytes)| of_tier(TierRecord::Pack { id, state, order, topics, bytes })));
+    records.extend(
+        dead.map(|(id, job, topics, bytes)| of_tier(TierRecord::Pack { id, state, order: job, topics, bytes })),
+    );
     Ok(records)
 }
 

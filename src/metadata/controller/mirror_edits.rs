@@ -5,9 +5,9 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::controller::job_archive::repeated_job;
+use crate::controller::jobs::{ChangeJobs, JobRequest, NewJob};
 use crate::controller::mirrors::{avoid_producer, invalid, next_epoch};
-use crate::controller::order_archive::repeated_order;
-use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
 use crate::controller::round::{ControllerRequest, Round};
 use crate::mirror_notes::{Failback, MirrorDefinition, MirroredTopic};
 use ottla_admin::mirrors::FailbackPhase;
@@ -32,7 +32,7 @@ pub enum MirrorEdit {
     /// All replicas of these partitions are truncated.
     Truncated(Vec<(String, Vec<PartitionIndex>)>),
     /// Repeats an erasure of the source, at this time.
-    Erase(NewOrder, WallMillis),
+    Erase(NewJob, WallMillis),
     /// Stores credentials, and deletes those of the other users and mechanisms.
     Users(Vec<UserCredential>, Vec<(String, i8)>),
     /// These partitions differ from the source before its stop offset, so a failback saves and truncates all of them.
@@ -94,9 +94,9 @@ impl ControllerRequest for EditMirror {
                     records.push(Failback::record(name, Some(&failback)));
                 }
             }
-            MirrorEdit::Erase(order, now_ms) => {
-                let id = ChangeOrders { request: OrderRequest::Give(order), now_ms }.decide(round)?;
-                records.extend((id > image.orders.latest()).then(|| repeated_order(id, true)));
+            MirrorEdit::Erase(job, now_ms) => {
+                let id = ChangeJobs { request: JobRequest::Give(job), now_ms }.decide(round)?;
+                records.extend((id > image.orders.latest()).then(|| repeated_job(id, true)));
             }
             MirrorEdit::Users(stored, deleted) => records = user_records(stored, deleted)?,
         }

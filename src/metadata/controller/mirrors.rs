@@ -12,8 +12,8 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::controller::balancing::orders::draining;
-use crate::controller::orders::{ChangeOrders, NewOrder, OrderRequest};
+use crate::controller::balancing::requests::draining;
+use crate::controller::jobs::{ChangeJobs, JobRequest, NewJob};
 use crate::controller::partitions::new_partition;
 use crate::controller::placement::place_in;
 use crate::controller::round::{ControllerRequest, REQUEST_RECORDS_MAX, Round};
@@ -22,8 +22,8 @@ use crate::gate::capabilities::ReplicaRequirements;
 use crate::mirror_notes::{
     Failback, MirrorCure, MirrorDefinition, MirrorFailure, MirroredTopic, PartitionStop, ProducerIdSpace, copies_record,
 };
+use ottla_admin::jobs::JobAction;
 use ottla_admin::mirrors::{MirrorSource, MirrorState, TopicPatterns};
-use ottla_admin::orders::OrderAction;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, WallMillis};
 use ottla_base::sabotage;
@@ -229,8 +229,8 @@ impl MirrorRound<'_> {
         for order in erasures.iter().filter(|order| order.kind.erases() && !order.hashes.is_empty()) {
             let (salt, hashes, mut ends) = (order.salt, order.hashes.to_vec(), order.ends.clone());
             ends.resize(source.epochs.len(), (0, -1));
-            let request = OrderRequest::Give(NewOrder { action: OrderAction::Erase, salt, topic, hashes, ends });
-            if let Err(why) = (ChangeOrders { request, now_ms }).decide(self.round) {
+            let request = JobRequest::Give(NewJob { action: JobAction::Erase, salt, topic, hashes, ends });
+            if let Err(why) = (ChangeJobs { request, now_ms }).decide(self.round) {
                 tracing::error!(
                     topic = source.name, order = order.id, %why,
                     "cannot apply an earlier erasure to the new copy of the topic; run the erasure again"

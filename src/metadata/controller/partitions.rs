@@ -6,7 +6,7 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use crate::controller::balancing::orders::draining;
+use crate::controller::balancing::requests::draining;
 use crate::controller::mirrored::check_not_mirrored;
 use crate::controller::placement;
 use crate::controller::round::{ControllerRequest, Round};

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 
-use crate::controller::balancing::orders::draining;
+use crate::controller::balancing::requests::draining;
 use crate::gate::capabilities::ReplicaRequirements;
 use ottla_admin::balancing::DRAIN_BROKERS;
 use ottla_base::ids::{BrokerId, PartitionIndex};

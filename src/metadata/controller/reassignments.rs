@@ -4,7 +4,7 @@
 //! apart. It is complete once every replica that it adds is in sync. Invariants: no reassignment empties an ISR; a
 //! partition whose target is what it has does not change. Sentences are Kafka's (`ReplicationControlManager`).
 
-use crate::controller::balancing::orders::on_reassignment;
+use crate::controller::balancing::requests::on_reassignment;
 use crate::controller::partition_change::{Election, Plan, without};
 use crate::controller::partitions::{bad_assignment, check_assignment, check_not_draining};
 use crate::controller::round::{ControllerRequest, Round};

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use tokio::time::Instant;
 
-use crate::controller::balancing::orders::{draining, end_drains};
+use crate::controller::balancing::requests::{draining, end_drains};
 use crate::controller::elections;
 use crate::controller::heartbeats::decide_heartbeat;
 use crate::controller::round::{ControllerRequest, Round};

@@ -3,7 +3,7 @@
 //! Invariant: what a key means and whether a value is legal is decided by the rules given at start, because this module
 //! does not know the table of settings.
 
-use crate::controller::balancing::orders::on_settings;
+use crate::controller::balancing::requests::on_settings;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::MIN_ISR;
 use crate::controller::tier::on_topic_settings;

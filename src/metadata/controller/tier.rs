@@ -1,7 +1,7 @@
 //! Changes of the tier's manifest, which the leaders and the keeper ask for.
 //!
 //! Invariants: a log takes runs only from its partition's leader in the current epoch, and only at its end; a pack is
-//! committed once, and never after it was abandoned; no pack is begun that lacks an order which the tier has reported.
+//! committed once, and never after it was abandoned; no pack is begun that lacks a job which the tier has reported.
 //! A run that is refused stays in its pack as dead bytes.
 
 use serde::{Deserialize, Serialize};
@@ -15,7 +15,7 @@ use ottla_base::ids::{LeaderEpoch, Offset, TopicIdPartition, WallMillis};
 use ottla_base::sabotage;
 use ottla_base::version::LEVEL_TIER_INDEXES;
 use ottla_image::ClusterImage;
-use ottla_image::orders::{OrderKind, OrderState};
+use ottla_image::jobs::{JobKind, JobState};
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::{ResourceKind, SettingMap};
 use ottla_image::tier::{
@@ -27,7 +27,7 @@ const FETCH_BACK: &str = "ottla.tier.fetch.back";
 /// What a broker asks of the manifest.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
 pub enum TierChange {
-    /// A pack is about to be written, with these keys, which are in the bucket. It has the orders up to `order`
+    /// A pack is about to be written, with these keys, which are in the bucket. It has the jobs up to `order`
     /// applied; later ones must be open, and then wait for it.
     Begin {
         pack: PackId,
@@ -100,7 +100,7 @@ impl ControllerRequest for ChangeTier {
         let (image, now_ms) = (round.image(), self.now_ms);
         let state_of = |pack| image.tier.pack(pack).map(|pack| pack.state);
         let records: Vec<TierRecord> = match self.change {
-            TierChange::Begin { pack, order, keys } => begin(image, pack, order, keys)?,
+            TierChange::Begin { pack, order: job, keys } => begin(image, pack, job, keys)?,
             // Not the refusal of an abandoned pack, at which its sender deletes the object.
             TierChange::Commit { pack, .. } if state_of(pack) == Some(PackState::Committed) => {
                 return Err(ApiError::new(
@@ -172,12 +172,7 @@ fn decide(round: &mut Round, rule: impl FnOnce(&ClusterImage) -> Option<Vec<Tier
     records.map(|records| round.accept(records.into_iter().map(MetadataRecord::Tier).collect())).is_some()
 }
 
-fn begin(
-    image: &ClusterImage,
-    pack: PackId,
-    order: u32,
-    keys: Vec<(u64, TierKey)>,
-) -> Result<Vec<TierRecord>, ApiError> {
+fn begin(image: &ClusterImage, pack: PackId, job: u32, keys: Vec<(u64, TierKey)>) -> Result<Vec<TierRecord>, ApiError> {
     if let Some(other) = image.tier.owner.other {
         return Err(refused(format!("another cluster owns the bucket (generation {other})")));
     }
@@ -185,12 +180,12 @@ fn begin(
         return Err(refused(format!("data object {pack} already exists")));
     }
     // Its keys may be wrapped by the old root key.
-    let is_missed = |state: &OrderState| state.tier.is_some() || state.order.kind == OrderKind::RotateRoot;
-    if order > image.orders.latest() || image.orders.after(order).any(is_missed) {
+    let is_missed = |state: &JobState| state.tier.is_some() || state.order.kind == JobKind::RotateRoot;
+    if job > image.orders.latest() || image.orders.after(job).any(is_missed) {
         return Err(refused("a new erasure or key rotation job has started"));
     }
     let new = keys.into_iter().filter(|(id, _)| image.tier.key(*id).is_none());
-    let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order, topics: 0, bytes: 0 };
+    let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order: job, topics: 0, bytes: 0 };
     Ok(new.map(|(id, key)| TierRecord::Key { id, key: Some(key) }).chain([begun]).collect())
 }
 

@@ -198,7 +198,7 @@ pub(crate) fn inherits_encryption(image: &ClusterImage, name: &str, settings: &S
 pub(crate) fn follows_root_key(image: &ClusterImage, topic: &str) -> bool {
     let mut declared = image.brokers.iter().flat_map(|broker| broker.features.keys());
     internal_topics::is_internal(topic)
-        || topic == ottla_base::ids::ORDER_ARCHIVE_TOPIC
+        || topic == ottla_base::ids::JOB_ARCHIVE_TOPIC
         || declared.any(|name| name.strip_prefix(ENCRYPTED_REGISTRY) == Some(topic))
 }
 

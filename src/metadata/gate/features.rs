@@ -124,7 +124,7 @@ impl GatedFeature {
     pub fn of_cluster_record(record: &ClusterRecord) -> Option<&'static GatedFeature> {
         match record {
             ClusterRecord::Base(record) => GatedFeature::of_record(record),
-            ClusterRecord::TierIndex(_) | ClusterRecord::OrderArchived { .. } => Some(&TIER_INDEXES),
+            ClusterRecord::TierIndex(_) | ClusterRecord::JobArchived { .. } => Some(&TIER_INDEXES),
         }
     }
 

@@ -1,6 +1,6 @@
 //! Repeats the erasures of a source that is Ottla.
 //!
-//! Invariant: a copy has the offsets and leader epochs of its source, so an order erases the same records here.
+//! Invariant: a copy has the offsets and leader epochs of its source, so a job erases the same records here.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,33 +9,33 @@ use super::divergence::DivergedEpochs;
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
+use ottla_admin::jobs::{JobAction, JobDetails, JobPage, JobPageInquiry, from_hex};
 use ottla_admin::mirrors::MirrorNotice;
-use ottla_admin::orders::{OrderAction, OrderFacts, OrderPage, OrderPageInquiry, from_hex};
 use ottla_base::ids::KafkaUuid;
 use ottla_client::{ClientError, Destination, KafkaClient, PartitionName};
-use ottla_metadata::{MirrorEdit, MirroredTopic, NewOrder, ResourceKind, edit_mirror};
+use ottla_metadata::{MirrorEdit, MirroredTopic, NewJob, ResourceKind, edit_mirror};
 
-/// How the note begins with the last order of the source that was looked at. The choice of topics follows.
+/// How the note begins with the last job of the source that was looked at. The choice of topics follows.
 const LAST: &str = "Erasures ";
-/// So many orders are given without looking whether this cluster has had them. A new mirror also goes back so far.
+/// So many jobs are given without looking whether this cluster has had them. A new mirror also goes back so far.
 const FEW: u32 = 20;
 
-/// Before the first topic is copied: the source has already removed what its older orders erase.
+/// Before the first topic is copied: the source has already removed what its older jobs erase.
 pub async fn skip_history(link: &MirrorLink) {
     if made(link, LAST).is_empty()
         && MirroredTopic::all(&link.parts.metadata.image(), &link.name).next().is_none()
         && let Ok(list) = link.source.orders(Some(0)).await
     {
-        // Without the note, all orders are repeated.
+        // Without the note, all jobs are repeated.
         let _ = note_last(link, list.in_effect.saturating_sub(FEW)).await;
     }
 }
 
-/// Repeats the orders that are new since the last round.
+/// Repeats the jobs that are new since the last round.
 pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> Result<(), MirrorNotice> {
     let (image, notes) = (link.parts.metadata.image(), made(link, LAST));
     let last = notes.iter().filter_map(|it| parse_last(it)).find(|(_, choice)| *choice == link.settings.erasures_text);
-    // The source hides the orders of a topic that it hides.
+    // The source hides the jobs of a topic that it hides.
     let mut copies = MirroredTopic::existing(&image, &link.name).filter(|(_, it)| it.is_closed() && !it.is_orphan());
     let sees_all = copies.all(|(topic, _)| view.topics.contains_key(&*topic.name));
     let mut notices = Notices::of(Area::Erasures);
@@ -60,30 +60,30 @@ pub async fn exchange(
 ) -> Result<(), String> {
     let own = BTreeSet::from_iter(salts(local, &topics).await?.into_iter().map(|(_, salt)| salt));
     let (mut shared, mut conflict) = (BTreeSet::new(), None);
-    let look = |order: &OrderFacts| {
-        let salt = from_hex(&order.salt);
+    let look = |job: &JobDetails| {
+        let salt = from_hex(&job.salt);
         shared.extend(salt);
-        if conflict.is_none() && salt.is_some_and(|salt| !own.contains(&salt)) && misses_diverged(order, epochs) {
-            conflict = Some(overlap(order, "at the source would miss records that only this cluster has"));
+        if conflict.is_none() && salt.is_some_and(|salt| !own.contains(&salt)) && misses_diverged(job, epochs) {
+            conflict = Some(overlap(job, "at the source would miss records that only this cluster has"));
         }
     };
-    for_each_order(&link.source, &topics, look).await?;
+    for_each_job(&link.source, &topics, look).await?;
     conflict.map_or(Ok(()), Err)?;
     repeat(link, local, (0, topics.clone()), false).await?;
     let after = copies.iter().filter_map(|note| parse_last(note)).map(|(id, _)| id).min().unwrap_or(0);
     let (mut asked, mut unshared) = (with_hashes(after, topics), made(link, UNSHARED));
     let latest = link.parts.metadata.image().orders.latest();
     loop {
-        let OrderPage { orders, next, .. } = page(local, &asked).await?;
-        for order in orders.iter().filter(|order| order.id <= latest) {
-            let Some(new) = local_order(link, order, |note| note.id)?.filter(|it| !shared.contains(&it.salt)) else {
+        let JobPage { orders: jobs, next, .. } = page(local, &asked).await?;
+        for job in jobs.iter().filter(|job| job.id <= latest) {
+            let Some(new) = local_job(link, job, |note| note.id)?.filter(|it| !shared.contains(&it.salt)) else {
                 continue;
             };
-            if reaches_new_records(order, epochs) {
-                return Err(overlap(order, "in this cluster would also erase newer records from the source"));
+            if reaches_new_records(job, epochs) {
+                return Err(overlap(job, "in this cluster would also erase newer records from the source"));
             }
-            link.parts.metadata.give_order(new).await.map_err(|why| format!("erasure job {}: {why}", order.id))?;
-            unshared.insert(format!("{UNSHARED}{}", order.topic));
+            link.parts.metadata.give_order(new).await.map_err(|why| format!("erasure job {}: {why}", job.id))?;
+            unshared.insert(format!("{UNSHARED}{}", job.topic));
         }
         let Some(next) = next.filter(|next| (asked.after + 1..latest).contains(next)) else { break };
         asked.after = next;
@@ -91,21 +91,21 @@ pub async fn exchange(
     note(link, UNSHARED, unshared.into_iter()).await
 }
 
-/// True for an order that the source gave after the failover, if a diverged record here lies beyond its reach.
-fn misses_diverged(order: &OrderFacts, epochs: &BTreeMap<PartitionName, DivergedEpochs>) -> bool {
-    order.ends.iter().any(|end| {
-        let of = epochs.get(&PartitionName::new(&order.topic, end.partition));
+/// True for a job that the source gave after the failover, if a diverged record here lies beyond its reach.
+fn misses_diverged(job: &JobDetails, epochs: &BTreeMap<PartitionName, DivergedEpochs>) -> bool {
+    job.ends.iter().any(|end| {
+        let of = epochs.get(&PartitionName::new(&job.topic, end.partition));
         of.is_some_and(|of| end.epoch >= of.source_first && of.local_last >= Some((end.epoch, end.end)))
     })
 }
 
-/// True for an order of this cluster whose epoch has passed that of the records which the source wrote itself.
-fn reaches_new_records(order: &OrderFacts, epochs: &BTreeMap<PartitionName, DivergedEpochs>) -> bool {
-    let of = |partition| epochs.get(&PartitionName::new(&order.topic, partition));
-    order.ends.iter().any(|end| of(end.partition).is_some_and(|of| end.epoch >= of.source_first))
+/// True for a job of this cluster whose epoch has passed that of the records which the source wrote itself.
+fn reaches_new_records(job: &JobDetails, epochs: &BTreeMap<PartitionName, DivergedEpochs>) -> bool {
+    let of = |partition| epochs.get(&PartitionName::new(&job.topic, partition));
+    job.ends.iter().any(|end| of(end.partition).is_some_and(|of| end.epoch >= of.source_first))
 }
 
-fn overlap(OrderFacts { id, topic, .. }: &OrderFacts, effect: &str) -> String {
+fn overlap(JobDetails { id, topic, .. }: &JobDetails, effect: &str) -> String {
     format!(
         "cannot fail back {topic}: the leader epochs of the two clusters overlap, so erasure job {id} {effect}. Run \
          that erasure on both clusters, end the failback with --stop --force --topics {topic}, save what you need with \
@@ -113,7 +113,7 @@ fn overlap(OrderFacts { id, topic, .. }: &OrderFacts, effect: &str) -> String {
     )
 }
 
-/// Repeats the source's erasures after the order `last`, in these topics or all, and notes how far if `is_noted`.
+/// Repeats the source's erasures after the job `last`, in these topics or all, and notes how far if `is_noted`.
 async fn repeat(
     link: &MirrorLink,
     local: &KafkaClient,
@@ -122,19 +122,19 @@ async fn repeat(
 ) -> Result<(), String> {
     let (mut asked, mut known) = (with_hashes(last, topics), None);
     loop {
-        let OrderPage { orders, next, .. } = page(&link.source, &asked).await?;
-        // After a failover, the source also has the orders that it has copied from here.
-        if known.is_none() && !orders.is_empty() && (last == 0 || orders.len() > FEW as usize) {
+        let JobPage { orders: jobs, next, .. } = page(&link.source, &asked).await?;
+        // After a failover, the source also has the jobs that it has copied from here.
+        if known.is_none() && !jobs.is_empty() && (last == 0 || jobs.len() > FEW as usize) {
             known = Some(salts(local, &asked.topics).await?);
         }
-        for order in &orders {
-            let new = local_order(link, order, |note| note.source_id)?;
+        for job in &jobs {
+            let new = local_job(link, job, |note| note.source_id)?;
             if let Some(new) = new.filter(|new| !known.as_ref().is_some_and(|it| it.contains(&(new.topic, new.salt)))) {
                 let given = edit_mirror(&link.parts.metadata, &link.name, MirrorEdit::Erase(new, link.env().wall_ms()));
-                given.await.map_err(|why| format!("erasure job {}: {why}", order.id))?;
+                given.await.map_err(|why| format!("erasure job {}: {why}", job.id))?;
             }
         }
-        let Some(seen) = next.or(orders.last().map(|it| it.id)).filter(|seen| *seen > asked.after) else {
+        let Some(seen) = next.or(jobs.last().map(|it| it.id)).filter(|seen| *seen > asked.after) else {
             return Ok(());
         };
         if is_noted {
@@ -157,68 +157,64 @@ fn parse_last(note: &str) -> Option<(u32, &str)> {
 }
 
 /// `None` unless it erases records of a topic that is being copied. `id_of` gives its ID in the order's cluster.
-fn local_order(
-    link: &MirrorLink,
-    order: &OrderFacts,
-    id_of: fn(&MirroredTopic) -> u128,
-) -> Result<Option<NewOrder>, String> {
-    let (image, name) = (link.parts.metadata.image(), &order.topic);
+fn local_job(link: &MirrorLink, job: &JobDetails, id_of: fn(&MirroredTopic) -> u128) -> Result<Option<NewJob>, String> {
+    let (image, name) = (link.parts.metadata.image(), &job.topic);
     let is_copy = |note: MirroredTopic| {
-        note.mirror == link.name && note.is_closed() && KafkaUuid(id_of(&note)).to_string() == order.topic_id
+        note.mirror == link.name && note.is_closed() && KafkaUuid(id_of(&note)).to_string() == job.topic_id
     };
     let topic = image.topics.by_name(name).filter(|topic| MirroredTopic::of(&image, topic).is_some_and(is_copy));
-    let Some(topic) = topic.filter(|_| order.keys > 0 && link.settings.erasures.has(name)) else { return Ok(None) };
-    let hashes: Option<Vec<u128>> = order.hashes.iter().map(|hash| from_hex(hash)).collect();
-    let (salt, hashes) = from_hex(&order.salt).zip(hashes.filter(|it| !it.is_empty())).ok_or_else(|| {
+    let Some(topic) = topic.filter(|_| job.keys > 0 && link.settings.erasures.has(name)) else { return Ok(None) };
+    let hashes: Option<Vec<u128>> = job.hashes.iter().map(|hash| from_hex(hash)).collect();
+    let (salt, hashes) = from_hex(&job.salt).zip(hashes.filter(|it| !it.is_empty())).ok_or_else(|| {
         format!(
             "the source withholds the keys of erasure job {}: grant the mirror's principal ClusterAction at the \
              source, or set erasures.exclude with --alter",
-            order.id
+            job.id
         )
     })?;
     let is_encrypted = link.parts.config.load().encrypts(name, &image.settings.of(ResourceKind::Topic, name));
-    let action = if is_encrypted { order.action } else { OrderAction::Erase };
-    let ends: BTreeMap<_, _> = order.ends.iter().map(|it| (it.partition, (it.end, it.epoch))).collect();
+    let action = if is_encrypted { job.action } else { JobAction::Erase };
+    let ends: BTreeMap<_, _> = job.ends.iter().map(|it| (it.partition, (it.end, it.epoch))).collect();
     let ends = (0..).zip(&topic.partitions).map(|(index, _)| ends.get(&index).copied().unwrap_or((0, -1))).collect();
-    Ok(Some(NewOrder { action, salt, topic: topic.id.0, hashes, ends }))
+    Ok(Some(NewJob { action, salt, topic: topic.id.0, hashes, ends }))
 }
 
-/// The topic ID and the salt of each order.
+/// The topic ID and the salt of each job.
 async fn salts(client: &KafkaClient, topics: &[String]) -> Result<BTreeSet<(u128, u128)>, ClientError> {
     let mut salts = BTreeSet::new();
-    let add = |it: &OrderFacts| salts.extend(KafkaUuid::parse(&it.topic_id).map(|id| id.0).zip(from_hex(&it.salt)));
-    for_each_order(client, topics, add).await?;
+    let add = |it: &JobDetails| salts.extend(KafkaUuid::parse(&it.topic_id).map(|id| id.0).zip(from_hex(&it.salt)));
+    for_each_job(client, topics, add).await?;
     Ok(salts)
 }
 
-async fn for_each_order(
+async fn for_each_job(
     client: &KafkaClient,
     topics: &[String],
-    mut visit: impl FnMut(&OrderFacts),
+    mut visit: impl FnMut(&JobDetails),
 ) -> Result<(), ClientError> {
     let mut asked = with_hashes(0, topics.to_vec());
     loop {
-        let OrderPage { orders, next, .. } = page(client, &asked).await?;
-        orders.iter().for_each(&mut visit);
+        let JobPage { orders: jobs, next, .. } = page(client, &asked).await?;
+        jobs.iter().for_each(&mut visit);
         let Some(next) = next.filter(|next| *next > asked.after) else { return Ok(()) };
         asked.after = next;
     }
 }
 
-fn with_hashes(after: u32, topics: Vec<String>) -> OrderPageInquiry {
-    OrderPageInquiry { after, topics, with_hashes: true, is_for_mirror: true }
+fn with_hashes(after: u32, topics: Vec<String>) -> JobPageInquiry {
+    JobPageInquiry { after, topics, with_hashes: true, is_for_mirror: true }
 }
 
-/// Kafka has no orders, and Ottla 0.1 has no pages.
-async fn page(client: &KafkaClient, asked: &OrderPageInquiry) -> Result<OrderPage, ClientError> {
+/// Kafka has no jobs, and Ottla 0.1 has no pages.
+async fn page(client: &KafkaClient, asked: &JobPageInquiry) -> Result<JobPage, ClientError> {
     match client.ask(Destination::Any, asked).await {
         Err(why) if why.lacks_facts() => {}
         page => return page,
     }
-    let mut orders = match client.orders(None).await {
+    let mut jobs = match client.orders(None).await {
         Err(why) if why.lacks_facts() => Vec::new(),
         list => list?.orders,
     };
-    orders.retain(|order| order.id > asked.after);
-    Ok(OrderPage { orders, ..OrderPage::default() })
+    jobs.retain(|job| job.id > asked.after);
+    Ok(JobPage { orders: jobs, ..JobPage::default() })
 }

@@ -57,27 +57,27 @@ pub async fn run(link: Arc<MirrorLink>) {
         ordinary_at: None,
     };
     loop {
-        let (orders, began) = (SyncOrders::of(&images.borrow_and_update(), &link.name), env.now());
+        let (goals, began) = (SyncGoals::of(&images.borrow_and_update(), &link.name), env.now());
         // A round may wait long for a source that is gone, and a forced stop must not wait for it.
         let is_newly_forced =
-            |image: &Arc<ClusterImage>| !orders.is_forced && SyncOrders::of(image, &link.name).is_forced;
+            |image: &Arc<ClusterImage>| !goals.is_forced && SyncGoals::of(image, &link.name).is_forced;
         let waits_for = tokio::select! {
             biased;
-            waits_for = syncer.round(&orders) => waits_for,
+            waits_for = syncer.round(&goals) => waits_for,
             forced = images.wait_for(is_newly_forced) => if forced.is_ok() { continue } else { return },
         };
         link.status.sync.lock().get_or_insert_default().stop_waits_for = waits_for;
         env.sleep(STOPPING_PAUSE).await;
-        if !orders.is_stopping {
+        if !goals.is_stopping {
             let pause = link.refresh_interval().max(PAUSE_MAX.min((env.now() - began) * PAUSE_PER_ROUND));
-            env.timeout(pause, images.wait_for(|image| SyncOrders::of(image, &link.name) != orders)).await;
+            env.timeout(pause, images.wait_for(|image| SyncGoals::of(image, &link.name) != goals)).await;
         }
     }
 }
 
 /// What of the metadata makes the next round begin at once.
 #[derive(PartialEq, Eq)]
-struct SyncOrders {
+struct SyncGoals {
     definition: MirrorDefinition,
     /// The topics that are not stopped.
     closed: usize,
@@ -86,8 +86,8 @@ struct SyncOrders {
     failbacks: Vec<FailbackPhase>,
 }
 
-impl SyncOrders {
-    fn of(image: &ClusterImage, mirror: &str) -> SyncOrders {
+impl SyncGoals {
+    fn of(image: &ClusterImage, mirror: &str) -> SyncGoals {
         let definition = MirrorDefinition::of(image, mirror).unwrap_or_default();
         let closed = MirroredTopic::existing(image, mirror).filter(|(_, note)| note.is_closed());
         let states: Vec<_> = closed.map(|(_, note)| (note.state, note.is_forced)).collect();
@@ -95,7 +95,7 @@ impl SyncOrders {
         let is_stopping = all().any(|(state, _)| state == MirrorState::Stopping);
         let is_forced = all().any(|state| state == (MirrorState::Stopping, true));
         let failbacks = failback::running(image, mirror).map(|(_, it)| it.phase).collect();
-        SyncOrders { closed: states.len(), is_stopping, is_forced, failbacks, definition }
+        SyncGoals { closed: states.len(), is_stopping, is_forced, failbacks, definition }
     }
 }
 
@@ -113,28 +113,28 @@ struct MirrorSyncer<'a> {
 
 impl MirrorSyncer<'_> {
     /// Returns what a stop waits for.
-    async fn round(&mut self, orders: &SyncOrders) -> Option<MirrorNotice> {
+    async fn round(&mut self, goals: &SyncGoals) -> Option<MirrorNotice> {
         let link = self.link;
-        if orders.is_forced {
+        if goals.is_forced {
             return stop::force(link, &self.local, &mut self.groups).await.err();
         }
         let view = SourceView::of(link, &link.source, None).await;
         let view = match Notices::of(Area::Source).publish_result(link, view) {
             Ok(view) => view,
-            Err(failure) => return orders.is_stopping.then_some(failure),
+            Err(failure) => return goals.is_stopping.then_some(failure),
         };
         link.status.sync.lock().get_or_insert_default().answered = Some(link.env().now());
         // Both come before a topic is adopted, which would hide that the last one was stopped.
         if let Err(why) = access::prepare(link, &self.local).await {
             let failure = Notices::of(Area::Acls).publish_result::<()>(link, Err(why)).err();
-            return failure.filter(|_| orders.is_stopping);
+            return failure.filter(|_| goals.is_stopping);
         }
         erasures::skip_history(link).await;
         failback::advance(link, &self.local, &view).await;
         let mut waits_for = None;
-        if orders.is_stopping {
+        if goals.is_stopping {
             let due = *self.ordinary_at.get_or_insert(link.env().now() + link.refresh_interval().max(STOP_HEAD_START));
-            waits_for = self.stop_if_drained(&view, orders).await.err();
+            waits_for = self.stop_if_drained(&view, goals).await.err();
             if waits_for.is_none() || link.env().now() < due {
                 return waits_for;
             }
@@ -142,9 +142,9 @@ impl MirrorSyncer<'_> {
             self.stop = DrainedStop::default();
         }
         self.ordinary_at = None;
-        if orders.closed > 0 || !orders.definition.started.is_empty() {
+        if goals.closed > 0 || !goals.definition.started.is_empty() {
             // Errors are published, and the next round tries again.
-            let _ = self.copy_all(&view, orders, GroupRound::Ordinary).await;
+            let _ = self.copy_all(&view, goals, GroupRound::Ordinary).await;
             self.marks.advance(link, &self.local).await;
         }
         stop::watch(link, &view).await;
@@ -152,14 +152,9 @@ impl MirrorSyncer<'_> {
     }
 
     /// Copies all but the records. The error is the first that would make a stop incomplete.
-    async fn copy_all(
-        &mut self,
-        view: &SourceView,
-        orders: &SyncOrders,
-        round: GroupRound,
-    ) -> Result<(), MirrorNotice> {
+    async fn copy_all(&mut self, view: &SourceView, goals: &SyncGoals, round: GroupRound) -> Result<(), MirrorNotice> {
         let (link, local) = (self.link, &self.local);
-        let topics = self.topics.follow(link, view, &orders.definition).await;
+        let topics = self.topics.follow(link, view, &goals.definition).await;
         let settings = topic_settings::copy(link, local, view).await;
         let erasures = erasures::copy(link, local, view).await;
         let access =
@@ -174,24 +169,24 @@ impl MirrorSyncer<'_> {
     }
 
     /// One attempt of a stop that loses nothing.
-    async fn stop_if_drained(&mut self, view: &SourceView, orders: &SyncOrders) -> Result<(), MirrorNotice> {
+    async fn stop_if_drained(&mut self, view: &SourceView, goals: &SyncGoals) -> Result<(), MirrorNotice> {
         let link = self.link;
-        self.topics.follow(link, view, &orders.definition).await?;
+        self.topics.follow(link, view, &goals.definition).await?;
         let stopping = stop::partitions(link, false)?;
         let ends = source_ends(link, &stopping, Visible::Everything).await?;
         let stable = source_ends(link, &stopping, Visible::Committed).await?;
         let copied = known_ends(&self.local, &stopping).await;
         self.stop.check(link, (&ends, &stable, &copied))?;
         stop::check_identity(link, &self.local, &copied).await?;
-        if orders.definition.state == MirrorState::Stopping {
+        if goals.definition.state == MirrorState::Stopping {
             // This stop speaks for all of the source.
             stop::watch(link, view).await;
             self.topics.forget_hidden();
         }
-        self.copy_all(view, orders, GroupRound::Last).await?;
+        self.copy_all(view, goals, GroupRound::Last).await?;
         // Nothing may have changed at the source while the rest was copied.
         let view = SourceView::of(link, &link.source, None).await;
-        self.topics.follow(link, &Notices::of(Area::Source).publish_result(link, view)?, &orders.definition).await?;
+        self.topics.follow(link, &Notices::of(Area::Source).publish_result(link, view)?, &goals.definition).await?;
         let again = source_ends(link, &stop::partitions(link, false)?, Visible::Everything).await?;
         self.stop.check(link, (&again, &stable, &copied))?;
         self.groups.check_unmoved(link).await?;

@@ -8,9 +8,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
+use ottla_admin::jobs::KeysInquiry;
 use ottla_admin::mirror_settings::{is_of_the_cluster, is_of_the_source, is_of_the_tier};
 use ottla_admin::mirrors::MirrorNotice;
-use ottla_admin::orders::KeysInquiry;
 use ottla_base::error::ErrorCode;
 use ottla_client::{
     ClientError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, Destination, KafkaClient, is_retriable,

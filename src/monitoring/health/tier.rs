@@ -1,4 +1,4 @@
-//! The conditions of the tier and of orders.
+//! The conditions of the tier and of jobs.
 //!
 //! Invariant: no line names a topic, since every principal with Describe on the cluster sees it.
 
@@ -24,7 +24,7 @@ const RESTORE_INTERVALS_MAX: i64 = 3;
 const LATE_MS_MIN: i64 = 5000;
 /// Work that nobody asks for again never succeeds again: its failure is forgotten after this and two intervals.
 const FAILURE_KEPT_MS: i64 = 60_000;
-const ORDER_OPEN_MS_MAX: i64 = 24 * 3_600_000;
+const JOB_OPEN_MS_MAX: i64 = 24 * 3_600_000;
 
 /// The last finding about uploads, and until when it counts.
 #[derive(Default)]
@@ -33,7 +33,7 @@ pub struct TierHealth(Mutex<(Option<Instant>, Option<String>)>);
 impl TierHealth {
     pub fn findings(&self, services: &Services, image: &ClusterImage) -> Vec<HealthFinding> {
         let (config, now_ms) = (services.config.load(), services.env.wall_ms());
-        let mut all = vec![(&Condition::ORDER_OPEN, open_order(image, now_ms))];
+        let mut all = vec![(&Condition::JOB_OPEN, open_job(image, now_ms))];
         if let Some(tier) = services.partitions.replication().tier() {
             let (settings, meters) = (config.broker(), tier.meters());
             let limit_ms = late_ms(settings.ottla_tier_restore_point_interval_ms, RESTORE_INTERVALS_MAX);
@@ -122,9 +122,9 @@ fn needs_tier(image: &ClusterImage) -> bool {
     image.tier.logs().take_while(|((kind, _), _)| *kind == RemoteKind::Tiered).any(|(_, log)| log.start < log.end)
 }
 
-/// The oldest order, if it is open for too long.
-fn open_order(image: &ClusterImage, now_ms: WallMillis) -> Option<String> {
-    let state = image.orders.open().next().filter(|state| now_ms - state.order.given_ms > ORDER_OPEN_MS_MAX)?;
+/// The oldest job, if it is open for too long.
+fn open_job(image: &ClusterImage, now_ms: WallMillis) -> Option<String> {
+    let state = image.orders.open().next().filter(|state| now_ms - state.order.given_ms > JOB_OPEN_MS_MAX)?;
     let (brokers, awaits_tier) = awaited_by(state, image);
     let awaited = brokers.iter().map(|broker| format!("broker {broker}")).chain(awaits_tier.then(|| "the tier".into()));
     let (id, age) = (state.order.id, time_span(now_ms - state.order.given_ms));
@@ -137,20 +137,20 @@ mod tests {
 
     use super::*;
     use ottla_base::ids::KafkaUuid;
-    use ottla_metadata::{Broker, MetadataRecord, Order, OrderChange, OrderKind};
+    use ottla_metadata::{Broker, Job, JobChange, JobKind, MetadataRecord};
 
     #[test]
-    fn an_order_is_reported_after_a_day_until_it_is_complete() {
+    fn a_job_is_reported_after_a_day_until_it_is_complete() {
         let (topic_name, hashes, ends, brokers) = Default::default();
-        let (kind, topic) = (OrderKind::RotateRoot, KafkaUuid(0));
-        let order = Order { id: 1, kind, given_ms: 0, salt: 0, topic, topic_name, hashes, ends, brokers };
-        let given = MetadataRecord::Order(OrderChange::Given(Arc::new(order)));
+        let (kind, topic) = (JobKind::RotateRoot, KafkaUuid(0));
+        let job = Job { id: 1, kind, given_ms: 0, salt: 0, topic, topic_name, hashes, ends, brokers };
+        let given = MetadataRecord::Order(JobChange::Given(Arc::new(job)));
         let image = ClusterImage::default().replay(&[MetadataRecord::RegisterBroker(Broker::plain(3)), given]);
-        assert_eq!(open_order(&image, ORDER_OPEN_MS_MAX), None);
-        let line = open_order(&image, 2 * ORDER_OPEN_MS_MAX);
+        assert_eq!(open_job(&image, JOB_OPEN_MS_MAX), None);
+        let line = open_job(&image, 2 * JOB_OPEN_MS_MAX);
         assert_eq!(line.as_deref(), Some("job 1 started 2 d ago and is waiting for broker 3"));
-        let image = image.replay(&[MetadataRecord::Order(OrderChange::Completed { id: 1, at_ms: 1 })]);
-        assert_eq!(open_order(&image, 2 * ORDER_OPEN_MS_MAX), None);
+        let image = image.replay(&[MetadataRecord::Order(JobChange::Completed { id: 1, at_ms: 1 })]);
+        assert_eq!(open_job(&image, 2 * JOB_OPEN_MS_MAX), None);
     }
 
     #[test]

@@ -1,7 +1,7 @@
 //! Makes the log of one replica from what the bucket has of its partition.
 //!
 //! Invariants: all replicas get the same batches, also those that are added here. No transaction is open at the end of
-//! a log, and no record is loaded that an order erases. One run is in memory at a time.
+//! a log, and no record is loaded that a job erases. One run is in memory at a time.
 
 use std::ops::ControlFlow;
 use std::time::Duration;
@@ -13,7 +13,7 @@ use super::journals::{JournalState, RestoredEnds};
 use crate::kafka::TransferProgress;
 use ottla_base::env::Env;
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
-use ottla_metadata::orders::{erasures_in_tier, newest_archived};
+use ottla_metadata::jobs::{erasures_in_tier, newest_archived};
 use ottla_metadata::tier::{RemoteKind, RemoteLog, Run};
 use ottla_metadata::{ClusterImage, Topic};
 use ottla_records::clean::AbortedRanges;
@@ -52,7 +52,7 @@ impl LogLoad<'_> {
     /// Creates the log, and returns its bytes.
     pub(super) async fn run(&self) -> Result<u64, String> {
         let mut log = self.target.create_log(self.id, |_| {}).map_err(|failure| failure.0)?;
-        // The tier has carried out the archived orders, and the copy of the archive may lack the newest ones.
+        // The tier has carried out the archived jobs, and the copy of the archive may lack the newest ones.
         let goal = RewriteGoal { order: newest_archived(&self.image.orders, self.id.topic), is_encrypted: false };
         log.aim_at(goal).map_err(|failure| failure.0)?;
         if let Some((kind, remote)) = in_bucket(self.image, self.id) {

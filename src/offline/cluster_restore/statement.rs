@@ -117,8 +117,8 @@ impl fmt::Display for RestoreStatement {
         writeln!(f, "Cluster {}, generation {generation}, on brokers {brokers}.", printable(cluster_id))?;
         writeln!(f, "Restored as of {}:", timestamp_text(self.restore_point_ms))?;
         let (acls, users) = (counted(self.acls, "ACL"), counted(self.scram_credentials, "SCRAM credential"));
-        let (count, orders) = (counted(topics.len(), "topic"), counted(self.orders, "job"));
-        writeln!(f, "  {count} with IDs and settings, {acls}, {users}, {orders}")?;
+        let (count, jobs) = (counted(topics.len(), "topic"), counted(self.orders, "job"));
+        writeln!(f, "  {count} with IDs and settings, {acls}, {users}, {jobs}")?;
         let (empty, found): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.source == "nothing");
         found.iter().try_for_each(|topic| writeln!(f, "  {topic}"))?;
         if !empty.is_empty() {

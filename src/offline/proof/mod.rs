@@ -1,4 +1,4 @@
-//! `ottla verify --receipt`: does anything that can still be opened hold a record that an order erased?
+//! `ottla verify --receipt`: does anything that can still be opened hold a record that a job erased?
 //!
 //! Invariants: nothing is written. Only the receipt says which keys to look for; the metadata of what is examined only
 //! adds other ids of the topic's name. Bytes count as closed only if their key is known to be destroyed; whatever else
@@ -14,7 +14,7 @@ use std::collections::BTreeSet;
 use bytes::Bytes;
 
 pub use directories::prove_directories;
-use ottla_admin::orders::{OrderFacts, OrderedEnd, from_hex};
+use ottla_admin::jobs::{JobDetails, JobEnd, from_hex};
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, TopicId, TopicIdPartition, WallMillis};
 use ottla_base::phrases::{counted, printable};
 use ottla_records::{BatchHeader, Erasure, Erasures, RemovedRecords};
@@ -50,31 +50,30 @@ pub struct Proof {
 }
 
 impl ErasureClaim {
-    /// The error says why the order of a receipt cannot be proved.
-    pub fn new(cluster_id: &str, order: &OrderFacts) -> Result<ErasureClaim, String> {
-        if order.keys == 0 {
-            return Err(format!("job {} does not erase any records", order.id));
+    /// The error says why the job of a receipt cannot be proved.
+    pub fn new(cluster_id: &str, job: &JobDetails) -> Result<ErasureClaim, String> {
+        if job.keys == 0 {
+            return Err(format!("job {} does not erase any records", job.id));
         }
-        if order.hashes.is_empty() {
+        if job.hashes.is_empty() {
             return Err(
                 "the receipt has no key hashes. Download it again as a user with Delete permission on the topic".into(),
             );
         }
         let read = || {
-            let mut hashes: Vec<u128> = order.hashes.iter().map(|hash| from_hex(hash)).collect::<Option<_>>()?;
+            let mut hashes: Vec<u128> = job.hashes.iter().map(|hash| from_hex(hash)).collect::<Option<_>>()?;
             hashes.sort_unstable();
-            let is_whole = hashes.len() == order.keys && order.ends.iter().zip(0..).all(|(it, at)| it.partition == at);
-            let (end, epoch) = (order.ends.iter().map(|it| it.end).max()?, order.ends.iter().map(|it| it.epoch).max()?);
-            let widest = Erasure { order: order.id, salt: from_hex(&order.salt)?, hashes: hashes.into(), end, epoch };
-            let up_to =
-                |&OrderedEnd { end, epoch, .. }| Erasures::from_iter([Erasure { end, epoch, ..widest.clone() }]);
-            let work = order.nodes.iter().map(|(_, work)| work).chain(&order.tier);
+            let is_whole = hashes.len() == job.keys && job.ends.iter().zip(0..).all(|(it, at)| it.partition == at);
+            let (end, epoch) = (job.ends.iter().map(|it| it.end).max()?, job.ends.iter().map(|it| it.epoch).max()?);
+            let widest = Erasure { order: job.id, salt: from_hex(&job.salt)?, hashes: hashes.into(), end, epoch };
+            let up_to = |&JobEnd { end, epoch, .. }| Erasures::from_iter([Erasure { end, epoch, ..widest.clone() }]);
+            let work = job.nodes.iter().map(|(_, work)| work).chain(&job.tier);
             Some(ErasureClaim {
                 cluster_id: cluster_id.to_owned(),
-                topic: KafkaUuid::parse(&order.topic_id).filter(|_| is_whole)?,
-                topic_name: order.topic.clone(),
-                given_ms: order.given_ms,
-                erasures: order.ends.iter().map(up_to).collect(),
+                topic: KafkaUuid::parse(&job.topic_id).filter(|_| is_whole)?,
+                topic_name: job.topic.clone(),
+                given_ms: job.given_ms,
+                erasures: job.ends.iter().map(up_to).collect(),
                 widest: Erasures::from_iter([widest.clone()]),
                 unbounded: Erasures::from_iter([Erasure {
                     end: Offset::MAX,
@@ -87,7 +86,7 @@ impl ErasureClaim {
         read().ok_or_else(|| "the receipt is corrupt: cannot read its topic, salt, hashes or end offsets".into())
     }
 
-    /// What the order removes from a partition.
+    /// What the job removes from a partition.
     pub(crate) fn erasures_of(&self, id: TopicIdPartition) -> Option<&Erasures> {
         self.erasures.get(usize::try_from(id.partition).ok().filter(|_| id.topic == self.topic)?)
     }

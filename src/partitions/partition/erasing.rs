@@ -1,7 +1,7 @@
-//! A partition's part in orders: it hides erased records at once, and rewrites its log in steps (decision 31).
+//! A partition's part in jobs: it hides erased records at once, and rewrites its log in steps (decision 31).
 //!
-//! Invariants: reads are filtered until the log has carried out an order, and a follower's appends also until the
-//! order is complete everywhere. A log that lacks an archived order is neither read nor rewritten until that is loaded.
+//! Invariants: reads are filtered until the log has carried out a job, and a follower's appends also until the
+//! job is complete everywhere. A log that lacks an archived job is neither read nor rewritten until that is loaded.
 //! [`super::log_work`] says what other work a pass excludes.
 
 use std::collections::BTreeMap;
@@ -13,8 +13,8 @@ use super::reading::Read;
 use super::{Core, MirrorMode, Partition};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset};
-use ottla_metadata::orders::{newest_archived, with_archived};
-use ottla_metadata::{Order, OrderState, Orders};
+use ottla_metadata::jobs::{newest_archived, with_archived};
+use ottla_metadata::{Job, JobState, Jobs};
 use ottla_records::Erasures;
 use ottla_storage::engine::IoClass;
 use ottla_storage::log::PartitionLog;
@@ -24,7 +24,7 @@ use ottla_storage::rewrite_progress::{RewriteGoal, RewriteProgress};
 /// How a turn of [`Partition::rewrite`] ended.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum RewriteTurn {
-    /// The log is as the orders and the settings want it.
+    /// The log is as the jobs and the settings want it.
     Done,
     /// More can be done at once.
     More,
@@ -33,45 +33,45 @@ pub enum RewriteTurn {
 }
 
 impl Partition {
-    /// Takes the orders of the topic into effect, after its key. Queues the log if it needs a pass or a purge.
+    /// Takes the jobs of the topic into effect, after its key. Queues the log if it needs a pass or a purge.
     /// A mirror filters its appends for ever, since its source keeps the records.
-    pub(crate) fn follow_orders(&self, orders: &Orders, is_mirror: bool) {
+    pub(crate) fn follow_jobs(&self, jobs: &Jobs, is_mirror: bool) {
         let core = &mut *self.core.lock();
         let Some(log) = core.log.as_mut() else { return };
-        let goal = goal_of(log, orders);
+        let goal = goal_of(log, jobs);
         // A refused write means a failed directory, which the engine has reported.
         let _ = log.aim_at(goal);
         let progress = log.rewritten();
-        let orders = &self.with_loaded_orders(orders, progress.reached.order);
-        let newest = newest_archived(orders, self.id.topic);
-        core.lacked_order = if newest > progress.reached.order { newest } else { 0 };
-        if core.lacked_order > 0 {
+        let jobs = &self.with_loaded_jobs(jobs, progress.reached.order);
+        let newest = newest_archived(jobs, self.id.topic);
+        core.lacked_job = if newest > progress.reached.order { newest } else { 0 };
+        if core.lacked_job > 0 {
             self.replication.archive.ask_for(self.id.topic, progress.reached.order);
         }
         let is_needed =
-            |state: &&OrderState| is_mirror || state.completed_ms.is_none() || state.order.id > progress.reached.order;
-        let needed = orders.of_topic(self.id.topic).filter(is_needed);
+            |state: &&JobState| is_mirror || state.completed_ms.is_none() || state.order.id > progress.reached.order;
+        let needed = jobs.of_topic(self.id.topic).filter(is_needed);
         core.erasures = needed.filter_map(|state| state.order.erasure(self.id.partition)).collect();
         if !progress.has_reached(goal) || progress.is_wholly_encrypted != goal.is_encrypted {
             self.replication.queues.rewriting.add(self.id);
         }
     }
 
-    /// `orders` with those from the archive that have been loaded for a log which has reached the order `reached`.
-    fn with_loaded_orders(&self, orders: &Orders, reached: u32) -> Orders {
-        with_archived(orders, &self.replication.archive.loaded(self.id.topic, reached))
+    /// `jobs` with those from the archive that have been loaded for a log which has reached the job `reached`.
+    fn with_loaded_jobs(&self, jobs: &Jobs, reached: u32) -> Jobs {
+        with_archived(jobs, &self.replication.archive.loaded(self.id.topic, reached))
     }
 
-    /// Hides the records of orders from the archive, which are all that follow the order `after`.
-    pub(crate) fn follow_archived(&self, after: u32, archived: &[Arc<Order>]) {
+    /// Hides the records of jobs from the archive, which are all that follow the job `after`.
+    pub(crate) fn follow_archived(&self, after: u32, archived: &[Arc<Job>]) {
         let mut core = self.core.lock();
         let Some(reached) = core.log.as_ref().map(|log| log.rewritten().reached.order) else { return };
-        if reached >= after && archived.iter().any(|order| order.id == core.lacked_order) {
-            let loaded = archived.iter().filter_map(|order| order.erasure(self.id.partition));
+        if reached >= after && archived.iter().any(|job| job.id == core.lacked_job) {
+            let loaded = archived.iter().filter_map(|job| job.erasure(self.id.partition));
             let all = loaded.chain(core.erasures.iter().cloned()).map(|erasure| (erasure.order, erasure));
-            (core.erasures, core.lacked_order) = (BTreeMap::from_iter(all).into_values().collect(), 0);
+            (core.erasures, core.lacked_job) = (BTreeMap::from_iter(all).into_values().collect(), 0);
             core.wake_fetches();
-        } else if core.lacked_order > 0 {
+        } else if core.lacked_job > 0 {
             self.replication.archive.ask_for(self.id.topic, reached);
         }
     }
@@ -88,18 +88,18 @@ impl Partition {
     }
 
     /// Of a leader: the log end and the epoch that tell the records so far from all later ones.
-    pub fn end_for_order(&self) -> Option<(Offset, LeaderEpoch)> {
+    pub fn end_for_job(&self) -> Option<(Offset, LeaderEpoch)> {
         let core = self.core.lock();
         let (log, own) = (core.log.as_ref()?, core.leading().ok()?);
         // The batches of a mirror have the epochs of its source.
         Some((log.log_end(), if core.mirror == MirrorMode::Off { own } else { log.epochs().latest().unwrap_or(-1) }))
     }
 
-    /// Goes on with the pass that `orders` and the settings ask for, by at most `steps` steps of about a megabyte.
-    /// `pause` is told the bytes of each. The orders must be in effect, and only one task may call this.
+    /// Goes on with the pass that `jobs` and the settings ask for, by at most `steps` steps of about a megabyte.
+    /// `pause` is told the bytes of each. The jobs must be in effect, and only one task may call this.
     pub async fn rewrite<F: Future<Output = ()>>(
         self: &Arc<Self>,
-        orders: &Orders,
+        jobs: &Jobs,
         steps: u32,
         pause: impl FnMut(u64) -> F,
     ) -> Result<RewriteTurn, String> {
@@ -108,27 +108,27 @@ impl Partition {
         let is_blocked = health.is_blocked(directory);
         let (erasures, log_version, _work) = {
             let core = &mut *self.core.lock();
-            let may_run = core.may_run(LogWork::Erasure) && !is_blocked && core.lacked_order == 0;
+            let may_run = core.may_run(LogWork::Erasure) && !is_blocked && core.lacked_job == 0;
             let Some(log) = core.log.as_mut().filter(|log| may_run && !log.is_offline()) else {
                 return Ok(RewriteTurn::Waiting);
             };
-            let goal = goal_of(log, orders);
+            let goal = goal_of(log, jobs);
             if log.rewritten().has_reached(goal) {
                 return Ok(RewriteTurn::Done);
             }
             let reached = log.rewritten().reached.order;
-            let loaded = self.with_loaded_orders(orders, reached);
+            let loaded = self.with_loaded_jobs(jobs, reached);
             if newest_archived(&loaded, self.id.topic) > reached {
                 self.replication.archive.ask_for(self.id.topic, reached);
                 return Ok(RewriteTurn::Waiting);
             }
-            log.begin_rewrite(goal, orders.open().next().map_or(u32::MAX, |state| state.order.id));
+            log.begin_rewrite(goal, jobs.open().next().map_or(u32::MAX, |state| state.order.id));
             log.when_written(done).map_err(|failure| failure.0)?;
             let erasures = loaded.erasures(self.id.topic, self.id.partition, reached);
             let work = self.begin_work(core, LogWork::Erasure);
             (erasures, core.log_version, work)
         };
-        let rules = (erasures, orders.retired_below(self.id.topic));
+        let rules = (erasures, jobs.retired_below(self.id.topic));
         let turn = async {
             match earlier_writes.succeeded().await {
                 true => self.take_steps(rules, (log_version, steps), pause).await,
@@ -199,10 +199,10 @@ impl Core {
     }
 }
 
-fn goal_of(log: &PartitionLog, orders: &Orders) -> RewriteGoal {
-    let rewrites = |state: &&OrderState| state.order.kind.erases() || state.order.kind.retires();
-    let order = orders.of_topic(log.id().topic).rfind(rewrites).map_or(0, |state| state.order.id);
-    RewriteGoal { order, is_encrypted: log.writing_generation().is_some() }
+fn goal_of(log: &PartitionLog, jobs: &Jobs) -> RewriteGoal {
+    let rewrites = |state: &&JobState| state.order.kind.erases() || state.order.kind.retires();
+    let job = jobs.of_topic(log.id().topic).rfind(rewrites).map_or(0, |state| state.order.id);
+    RewriteGoal { order: job, is_encrypted: log.writing_generation().is_some() }
 }
 
 #[cfg(test)]

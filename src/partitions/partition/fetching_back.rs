@@ -38,14 +38,14 @@ impl Partition {
         Some((*remote.runs.get(remote.index_of(offset)).filter(|run| run.from <= offset)?, offset + 1))
     }
 
-    /// Puts `batches` of `run`, which stand for `from..to`, before the local log, which starts at `to`. The orders
+    /// Puts `batches` of `run`, which stand for `from..to`, before the local log, which starts at `to`. The jobs
     /// up to `order` were applied to them.
     pub async fn prepend(
         self: &Arc<Self>,
         (run, head): (&Run, &RunHead),
         (from, to): (Offset, Offset),
         mut batches: Batches,
-        order: u32,
+        job: u32,
     ) -> Result<(), ErrorCode> {
         let mut aborted = aborted_of(run, head, from..to);
         let (plan, version) = {
@@ -72,9 +72,8 @@ impl Partition {
         let (done, write) = DiskWrite::new();
         {
             let mut core = self.core.lock();
-            // The pass of a newer order may be over by now.
-            let is_clean =
-                self.replication.tier_access().is_some_and(|it| it.metadata.image().orders.latest() == order);
+            // The pass of a newer job may be over by now.
+            let is_clean = self.replication.tier_access().is_some_and(|it| it.metadata.image().orders.latest() == job);
             let is_still = is_clean
                 && core.log_version == version
                 && core.durable_start == to

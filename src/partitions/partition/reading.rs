@@ -178,7 +178,7 @@ impl Partition {
         if core.steps_aside() && !compares_replicas(ask) {
             return Err(ErrorCode::NotLeaderOrFollower);
         }
-        if core.lacked_order > 0 {
+        if core.lacked_job > 0 {
             return Err(ErrorCode::OffsetNotAvailable);
         }
         let may_miss_aborts = ask.isolation == Isolation::ReadCommitted && core.moving.is_replacing();

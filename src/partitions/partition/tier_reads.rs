@@ -14,7 +14,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_base::sabotage;
 use ottla_metadata::ClusterImage;
-use ottla_metadata::orders::erasures_in_tier;
+use ottla_metadata::jobs::erasures_in_tier;
 use ottla_metadata::tier::{RemoteLog, Run, indexes_of};
 use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::log::FoundRecord;
@@ -31,7 +31,7 @@ impl Partition {
         if quota.is_exceeded(now_ms) || (ask.bytes_max == 0 && !ask.at_least_one) {
             return Ok((read, Erasures::default()));
         }
-        // Which orders a run still lacks follows from the image that names the run.
+        // Which jobs a run still lacks follows from the image that names the run.
         let image = access.metadata.image();
         let found = match self.ask_tier(&image, ask, read.offsets.bound(ask.isolation)) {
             TierRead::Ready(found) => found,

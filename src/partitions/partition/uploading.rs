@@ -107,7 +107,7 @@ impl Partition {
             let core = self.core.lock();
             let (before, log) = (version(&core)?, core.log.as_ref().ok_or(ErrorCode::UnknownTopicOrPartition)?);
             let would_skip = core.missing_offsets().is_some_and(|missing| from < missing.end);
-            if core.moving.is_replacing() || core.lacked_order > 0 || would_skip {
+            if core.moving.is_replacing() || core.lacked_job > 0 || would_skip {
                 return Err(ErrorCode::OffsetNotAvailable);
             }
             // These records were deleted meanwhile.

@@ -59,7 +59,7 @@ impl PartitionLog {
         self.home.engine.log_keys().generation(self.state.id.topic)
     }
 
-    /// Begins a pass, unless one is under way. The counts of the orders below `oldest_open` are forgotten.
+    /// Begins a pass, unless one is under way. The counts of the jobs below `oldest_open` are forgotten.
     pub fn begin_rewrite(&mut self, goal: RewriteGoal, oldest_open: u32) -> RewritePass {
         let (progress, up_to) = (self.rewritten.get_or_insert_default(), self.state.log_end);
         progress.removed.retain(|order, _| *order >= oldest_open);
@@ -207,11 +207,11 @@ impl RewriteRead {
                     run.to = header.base_offset;
                     return Ok(false);
                 }
-                let anew = self.anew(&stored, (erasures, retired_below), &mut run.removed);
-                let anew = anew.map_err(|why| format!("batch at offset {}: {why}", header.base_offset))?;
+                let rewritten = self.rewritten(&stored, (erasures, retired_below), &mut run.removed);
+                let rewritten = rewritten.map_err(|why| format!("batch at offset {}: {why}", header.base_offset))?;
                 run.bytes_before += stored.len() as u64;
-                run.is_changed |= anew.is_some();
-                run.batches.push((header.base_offset, anew.unwrap_or(stored)));
+                run.is_changed |= rewritten.is_some();
+                run.batches.push((header.base_offset, rewritten.unwrap_or(stored)));
                 Ok(true)
             });
             taken.map_err(|why| broken = Some(why)) == Ok(true)
@@ -221,7 +221,7 @@ impl RewriteRead {
     }
 
     /// The batch as it is to be stored; `None` if it stays as it is.
-    fn anew(
+    fn rewritten(
         &self,
         stored: &Bytes,
         (erasures, retired_below): (&Erasures, u32),
@@ -233,8 +233,8 @@ impl RewriteRead {
             return Ok(None);
         }
         let plain = self.cipher.open(stored.clone()).map_err(|error| error.to_string())?;
-        let anew = erasures.filter(&plain, removed).map_err(|error| error.to_string())?;
-        let anew = anew.or(has_wrong_key.then_some(plain));
-        anew.map(|batch| self.cipher.store(&batch)).transpose().map_err(|error| error.to_string())
+        let rewritten = erasures.filter(&plain, removed).map_err(|error| error.to_string())?;
+        let rewritten = rewritten.or(has_wrong_key.then_some(plain));
+        rewritten.map(|batch| self.cipher.store(&batch)).transpose().map_err(|error| error.to_string())
     }
 }

@@ -4,20 +4,20 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use crate::tier_parts::TierParts;
-use ottla_base::ids::{ORDER_ARCHIVE_TOPIC, TopicIdPartition};
+use ottla_base::ids::{JOB_ARCHIVE_TOPIC, TopicIdPartition};
 use ottla_metadata::tier::RemoteKind;
-use ottla_metadata::{ClusterImage, Order, archived_up_to, erasure_in_record};
+use ottla_metadata::{ClusterImage, Job, archived_up_to, erasure_in_record};
 use ottla_records::records;
 use ottla_tier_format::TierError;
 
 /// The archived erasures of `newer` with an ID above `after`, in ascending order.
-pub async fn erasures_after(parts: &TierParts, newer: &ClusterImage, after: u32) -> Result<Vec<Arc<Order>>, TierError> {
-    let topic = newer.topics.by_name(ORDER_ARCHIVE_TOPIC).filter(|_| archived_up_to(newer) > after);
+pub async fn erasures_after(parts: &TierParts, newer: &ClusterImage, after: u32) -> Result<Vec<Arc<Job>>, TierError> {
+    let topic = newer.topics.by_name(JOB_ARCHIVE_TOPIC).filter(|_| archived_up_to(newer) > after);
     let Some(id) = topic.map(|topic| TopicIdPartition { topic: topic.id, partition: 0 }) else { return Ok(Vec::new()) };
     let copies = [RemoteKind::Copy, RemoteKind::Draft].into_iter().filter_map(|kind| newer.tier.log((kind, id)));
-    // The timestamp of a record is the ID of its order.
+    // The timestamp of a record is the ID of its job.
     let runs: Vec<_> = copies.flat_map(|log| log.runs.iter()).filter(|run| run.max_timestamp > after.into()).collect();
-    let mut orders = BTreeMap::new();
+    let mut jobs = BTreeMap::new();
     for run in runs {
         let batches = match parts.packs().whole(id, run).await {
             Ok((_, blocks)) => blocks.concat(),
@@ -28,8 +28,8 @@ pub async fn erasures_after(parts: &TierParts, newer: &ClusterImage, after: u32)
             }
         };
         let values = batches.iter().flat_map(|batch| records(batch).into_iter().flatten()).filter_map(|it| it.value);
-        let later = values.filter_map(|value| erasure_in_record(&value)).filter(|order| order.id > after);
-        orders.extend(later.map(|order| (order.id, Arc::new(order))));
+        let later = values.filter_map(|value| erasure_in_record(&value)).filter(|job| job.id > after);
+        jobs.extend(later.map(|job| (job.id, Arc::new(job))));
     }
-    Ok(orders.into_values().collect())
+    Ok(jobs.into_values().collect())
 }

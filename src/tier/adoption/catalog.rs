@@ -8,22 +8,22 @@ use std::sync::Arc;
 
 use ottla_base::ids::BrokerId;
 use ottla_config::Config;
-use ottla_metadata::orders::{Orders, is_summary};
+use ottla_metadata::jobs::{Jobs, is_summary};
 use ottla_metadata::tier::RemoteKind;
 use ottla_metadata::{
-    ClusterImage, ClusterRecord, MetadataRecord, Order, OrderChange, OrderKind, PartitionRegistration, ResourceKind,
-    Topic, directory,
+    ClusterImage, ClusterRecord, Job, JobChange, JobKind, MetadataRecord, PartitionRegistration, ResourceKind, Topic,
+    directory,
 };
 
 /// Leader epochs continue so far above those of the restore point, which its cluster may have gone beyond.
 const EPOCH_STRIDE: i32 = 1_000_000;
 
 /// The records that bring `own` up to `newer`, in groups. Topics and settings are taken only if the cluster `extends`
-/// its logs to those of `newer`. `keeper` leads a partition none of whose brokers is active. `orders` are those of
+/// its logs to those of `newer`. `keeper` leads a partition none of whose brokers is active. `jobs` are those of
 /// `newer`, with the archived ones.
 pub fn records(
     (own, newer): (&ClusterImage, &ClusterImage),
-    orders: &Orders,
+    jobs: &Jobs,
     config: &Config,
     extends: bool,
     keeper: BrokerId,
@@ -41,22 +41,21 @@ pub fn records(
             }
         }
     }
-    let is_known = |order: &Order| {
-        order.kind.erases() && (adopted.contains(&order.topic) || own.topics.by_id(order.topic).is_some())
-    };
-    for order in orders.after(own.orders.latest()).map(|state| &state.order).filter(|order| is_known(order)) {
-        if is_summary(order) {
+    let is_known =
+        |job: &Job| job.kind.erases() && (adopted.contains(&job.topic) || own.topics.by_id(job.topic).is_some());
+    for job in jobs.after(own.orders.latest()).map(|state| &state.order).filter(|job| is_known(job)) {
+        if is_summary(job) {
             tracing::error!(
-                order = order.id,
-                topic = order.topic_name,
+                order = job.id,
+                topic = job.topic_name,
                 "this archived erasure job is missing from the bucket; repeat this job and all other erasures in the \
                  topic since the backup"
             );
             continue;
         }
         let brokers = own.brokers.iter().map(|broker| broker.id).collect();
-        let order = Order { kind: OrderKind::Erase, brokers, ..(**order).clone() };
-        groups.push(vec![MetadataRecord::Order(OrderChange::Given(Arc::new(order)))]);
+        let job = Job { kind: JobKind::Erase, brokers, ..(**job).clone() };
+        groups.push(vec![MetadataRecord::Order(JobChange::Given(Arc::new(job)))]);
     }
     groups
         .into_iter()

@@ -18,7 +18,7 @@ pub struct FoundRuns {
     /// By log and first offset.
     runs: BTreeMap<(TopicIdPartition, Offset), Vec<Run>>,
     pub packs: BTreeMap<PackId, Pack>,
-    pub newest_order: u32,
+    pub newest_job: u32,
 }
 
 /// The runs that the manifest has for a log, and how they may be completed.
@@ -50,7 +50,7 @@ impl FoundRuns {
             let empty = Pack { state: PackState::Committed, order: run.order, topics: 0, bytes: 0, live_bytes: 0 };
             let pack = self.packs.entry(run.pack).or_insert(empty);
             (pack.topics, pack.bytes) = (pack.topics | topic_bit(id.topic), pack.bytes.saturating_add(run.length));
-            self.newest_order = self.newest_order.max(run.order);
+            self.newest_job = self.newest_job.max(run.order);
             self.runs.entry((id, run.from)).or_default().push(run);
         }
     }

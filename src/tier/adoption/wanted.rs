@@ -15,7 +15,7 @@ use ottla_metadata::tier::{
     IndexRecord, IndexSummary, IndexedSpan, MISSING_PACK, Pack, PackId, PackState, RemoteId, RemoteKind, Run,
     SPANS_CUT, TierKey, TierRecord, indexes_of,
 };
-use ottla_metadata::{ClusterImage, ClusterRecord, MetadataRecord, OrderKind};
+use ottla_metadata::{ClusterImage, ClusterRecord, JobKind, MetadataRecord};
 use ottla_tier_format::cut_runs;
 
 /// The most runs in one record.
@@ -287,10 +287,10 @@ impl WantedManifest {
     /// The keys that the cluster lacks for its topics.
     fn keys(&self, sources: &AdoptionSources<'_>) -> BTreeMap<u64, TierKey> {
         let own = sources.own;
-        let generation = |topic, order| {
+        let generation = |topic, job| {
             let rotations =
-                own.orders.of_topic(topic).filter(|it| it.order.kind.retires() || it.order.kind == OrderKind::Rotate);
-            rotations.map(|it| it.order.id).rfind(|id| *id <= order).unwrap_or(0)
+                own.orders.of_topic(topic).filter(|it| it.order.kind.retires() || it.order.kind == JobKind::Rotate);
+            rotations.map(|it| it.order.id).rfind(|id| *id <= job).unwrap_or(0)
         };
         let runs = self.logs.iter().flat_map(|((_, id), log)| log.runs.iter().map(|run| (id.topic, run)));
         let used = runs.filter(|(_, run)| run.key != 0 && run.pack != MISSING_PACK && own.tier.key(run.key).is_none());

@@ -73,7 +73,7 @@ impl Leavers {
         report.obstacles.iter().filter(|obstacle| is_own(obstacle) && !obstacle.is_passing).cloned().collect()
     }
 
-    /// `report` is from after the order. A broker that it lacks is unregistered and empty.
+    /// `report` is from after the request. A broker that it lacks is unregistered and empty.
     pub fn standing(&self, report: &BalancingReport) -> DrainStanding {
         let own = || report.brokers.iter().filter(|broker| self.brokers.contains(&broker.id) && is_present(broker));
         let cancelled = Vec::from_iter(own().filter(|broker| !broker.is_draining).map(|broker| broker.id));

@@ -16,7 +16,7 @@ const QUIET_RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(5)
 /// A cluster that gives no answer for so long is not waited for.
 const SILENCE_MAX: Duration = Duration::from_secs(600);
 
-/// The work as it is, or as it would be with the orders of `inquiry`.
+/// The work as it is, or as it would be with the requests of `inquiry`.
 pub async fn report(client: &KafkaClient, inquiry: &BalancingInquiry) -> Result<BalancingReport, BalancingError> {
     Ok(client.ask(Destination::Any, inquiry).await?)
 }

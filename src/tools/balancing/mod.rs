@@ -1,19 +1,19 @@
-//! Draining and balancing, as a client orders and follows them. The active controller plans and moves.
+//! Draining and balancing, as a client requests and follows them. The active controller plans and moves.
 //!
-//! An order is a setting of the cluster, so it outlasts the client that gave it. Invariant: every order can be repeated
+//! A request is a setting of the cluster, so it outlasts the client that gave it. Invariant: every request can be repeated
 //! after a lost response, and every command after an interruption.
 
 mod drain;
 mod error;
 mod following;
-mod orders;
 mod rate;
 mod removal;
+mod requests;
 pub mod words;
 
 pub use drain::{DrainStanding, Leavers};
 pub use error::BalancingError;
 pub use following::{follow, report};
-pub use orders::{BalancingOrders, cancel_drain, cancel_run, plan_run, set_throttle, start_drain, start_run};
 pub use rate::{least_time_ms, parse_rate};
 pub use removal::remove_nodes;
+pub use requests::{BalancingRequests, cancel_drain, cancel_run, plan_run, set_throttle, start_drain, start_run};

@@ -1,4 +1,4 @@
-//! The topics that an order means, matched as the brokers match them: whole names. Pure.
+//! The topics that a command means, matched as the brokers match them: whole names. Pure.
 
 use regex::Regex;
 
@@ -32,7 +32,7 @@ impl MirrorTopicChoice {
         (self.include.is_empty() || any(&self.include)) && !any(&self.exclude)
     }
 
-    /// True if an order is for the mirror as a whole, and so also for the topics that it finds later.
+    /// True if a command is for the mirror as a whole, and so also for the topics that it finds later.
     pub fn is_everything(&self) -> bool {
         let TopicPatterns { include, exclude } = &self.patterns;
         exclude.is_empty() && (include.is_empty() || include == &[".*"])

@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::orders::explained;
+use super::commands::explained;
 use super::words;
 use ottla_admin::mirrors::{MirrorFacts, MirrorNotice, MirrorState};
 use ottla_base::ids::Offset;
@@ -20,10 +20,10 @@ const PAUSE_FACTOR: u32 = 5;
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a round of syncing may take to replace the notices about topics, if no later round shows that it has.
 const NOTICES_DELAY: Duration = Duration::from_secs(5);
-/// For so long the brokers that answer may not know of an order.
-const ORDER_DELAY: Duration = Duration::from_secs(10);
+/// For so long the brokers that answer may not know of a command.
+const COMMAND_DELAY: Duration = Duration::from_secs(10);
 
-/// A stop that was ordered.
+/// A stop that was commanded.
 pub struct MirrorStop<'a> {
     pub mirror: &'a str,
     pub topics: BTreeSet<String>,
@@ -50,7 +50,7 @@ impl MirrorStop<'_> {
         mut show: impl FnMut(&str, Option<String>),
     ) -> Result<MirrorFacts, String> {
         let (env, mut watch) = (client.env(), MirrorWatch::new(client, self.mirror));
-        let mut known_from = env.now() + ORDER_DELAY;
+        let mut known_from = env.now() + COMMAND_DELAY;
         loop {
             let mut mirror = watch.next(|why| show("waiting for the brokers", Some(why))).await?;
             let is_found = |name: &str| self.is_of_everything && !self.earlier.contains(name);
@@ -74,13 +74,13 @@ impl MirrorStop<'_> {
     }
 }
 
-/// Waits until each of the `topics` exists or has an error, at most until `timeout` after the start was `ordered`.
+/// Waits until each of the `topics` exists or has an error, at most until `timeout` after the start was `commanded`.
 /// Returns the mirror with those that exist, and a sentence for each that does not.
 pub async fn await_start(
     client: &KafkaClient,
     mirror: &str,
     topics: &BTreeSet<String>,
-    (ordered, timeout): (Instant, Duration),
+    (commanded, timeout): (Instant, Duration),
 ) -> Result<(MirrorFacts, Vec<String>), String> {
     let (env, mut watch) = (client.env(), MirrorWatch::new(client, mirror));
     let (mut last, mut round_seen) = (MirrorFacts::default(), None);
@@ -88,9 +88,9 @@ pub async fn await_start(
         loop {
             let asked = env.now();
             last = watch.next(drop).await?;
-            // The notices of a round before the order may name an obstacle that is gone.
+            // The notices of a round before the command may name an obstacle that is gone.
             let answered = last.sync.as_ref().and_then(|sync| sync.answered_ms).map(Duration::from_millis);
-            round_seen = round_seen.or(answered.filter(|ago| *ago <= env.now() - ordered).map(|_| env.now()));
+            round_seen = round_seen.or(answered.filter(|ago| *ago <= env.now() - commanded).map(|_| env.now()));
             let has_later_round = |seen| answered.is_some_and(|ago| asked > seen + ago);
             let are_fresh = round_seen.is_some_and(|seen| has_later_round(seen) || env.now() - seen >= NOTICES_DELAY);
             if missing(&last, topics).all(|(_, error)| are_fresh && error.is_some()) {

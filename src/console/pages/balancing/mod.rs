@@ -1,8 +1,8 @@
-//! The pages of draining and balancing: what is in force with its progress, and the orders.
+//! The pages of draining and balancing: what is in force with its progress, and the requests.
 
-mod orders;
 mod plan;
 mod progress;
+mod requests;
 
 use super::PageRoutes;
 use crate::kit::PageFailure;
@@ -11,12 +11,12 @@ use ottla_tools::balancing::BalancingError;
 pub(super) fn routes() -> PageRoutes {
     routes![
         GET "/balancing" => progress::show,
-        GET "/balancing/run" => orders::preview_run,
-        POST "/balancing/run" => orders::start_run,
-        POST "/balancing/run/cancel" => orders::cancel_run,
-        GET "/balancing/drain" => orders::preview_drain,
-        POST "/balancing/drain" => orders::start_drain,
-        POST "/balancing/drain/cancel" => orders::cancel_drain,
+        GET "/balancing/run" => requests::preview_run,
+        POST "/balancing/run" => requests::start_run,
+        POST "/balancing/run/cancel" => requests::cancel_run,
+        GET "/balancing/drain" => requests::preview_drain,
+        POST "/balancing/drain" => requests::start_drain,
+        POST "/balancing/drain/cancel" => requests::cancel_drain,
     ]
 }
 

@@ -14,7 +14,7 @@ use ottla_tools::balancing::{least_time_ms, words};
 pub(super) const MOVES_LISTED: usize = 500;
 
 /// True if the caller may start and cancel.
-pub(super) fn may_order(visit: &Visit) -> bool {
+pub(super) fn may_request(visit: &Visit) -> bool {
     visit.caller.may_see(Operation::AlterConfigs, ResourceType::Cluster, CLUSTER_NAME)
 }
 

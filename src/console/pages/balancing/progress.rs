@@ -2,12 +2,12 @@
 
 use maud::{Markup, html};
 
-use super::plan::{self, MOVES_LISTED, may_order};
+use super::plan::{self, MOVES_LISTED, may_request};
 use crate::kit::forms::hidden;
 use crate::kit::parts::{Tone, banner, command};
 use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
 use ottla_admin::balancing::{BALANCE_ENABLE, BalancingInquiry, BalancingReport, BrokerBalance};
-use ottla_tools::balancing::{self, BalancingOrders, words};
+use ottla_tools::balancing::{self, BalancingRequests, words};
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
     let (client, inquiry) = (visit.client(), BalancingInquiry { moves_named: MOVES_LISTED, ..Default::default() });
@@ -16,7 +16,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let is_idle = !(in_force.is_continuous || in_force.is_running_once || is_draining || in_force.partitions_left > 0);
     let report = if is_idle { balancing::plan_run(&client, None, MOVES_LISTED).await? } else { in_force };
     let brokers = plan::brokers(&report);
-    let brokers = if may_order(&visit) { brokers.column("", |broker| action(&visit, broker)) } else { brokers };
+    let brokers = if may_request(&visit) { brokers.column("", |broker| action(&visit, broker)) } else { brokers };
     let body = html! {
         div.verdict { (verdict(&visit, &report, is_idle)) }
         (plan::hindrances(&report))
@@ -33,8 +33,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
 /// With `is_idle`, the plan is that of a run which is not ordered. The buttons are here because they change with it.
 fn verdict(visit: &Visit, report: &BalancingReport, is_idle: bool) -> Markup {
     let (has_work, has_obstacles) = (report.partitions_left > 0, !report.obstacles.is_empty());
-    let (tone, sentence) = match BalancingOrders::of_report(report).sentence().filter(|_| !is_idle) {
-        Some(orders) => (Tone::Plain, orders),
+    let (tone, sentence) = match BalancingRequests::of_report(report).sentence().filter(|_| !is_idle) {
+        Some(requests) => (Tone::Plain, requests),
         None if has_work && is_idle => (Tone::Plain, "The cluster is unbalanced, and no run is in progress".into()),
         None if has_work => (Tone::Plain, "The controller is balancing the cluster".into()),
         None if has_obstacles => (Tone::Plain, "The cluster is as balanced as possible".into()),
@@ -48,9 +48,9 @@ fn verdict(visit: &Visit, report: &BalancingReport, is_idle: bool) -> Markup {
             p { (words::subject(&drained)) " empty and can be removed:" }
             (command(&format!("ottla drain {} --remove", words::id_list(&drained, " "))))
         }
-        @if may_order(visit) && report.is_running_once {
+        @if may_request(visit) && report.is_running_once {
             form method="post" action=(visit.link(&["balancing", "run", "cancel"])) { button { "Cancel run" } }
-        } @else if may_order(visit) {
+        } @else if may_request(visit) {
             @let preview = visit.link(&["balancing", "run"]);
             div.row { a.button.primary[is_idle && has_work] href=(preview) { "Start balancing run…" } }
         }

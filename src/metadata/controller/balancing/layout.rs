@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::Arc;
 
-use super::orders::Goals;
+use super::requests::Goals;
 use super::usage::ClusterUsage;
 use crate::controller::partition_change::without;
 use crate::gate::capabilities::{Capability, ReplicaRequirements};

@@ -1,7 +1,7 @@
 //! Draining and balancing: the controller moves replicas by itself, as ordinary reassignments (decision 27).
 //!
 //! ```text
-//! orders (settings) ─┐
+//! requests (settings) ─┐
 //! presence ──────────┼─> goals ─> planner (layout, evening) ─> steps: a few reassignments at a time
 //! usage of disks ────┘                 └─> report
 //! ```
@@ -10,10 +10,10 @@
 
 mod evening;
 mod layout;
-pub mod orders;
 pub(super) mod planner;
 mod presence;
 mod report;
+pub mod requests;
 pub mod state;
 mod steps;
 pub mod task;

@@ -12,7 +12,7 @@ use std::collections::BTreeMap;
 
 use super::evening::{EveningReach, even_out};
 use super::layout::{ClusterLayout, Holding, HostRole, Immobility, PartitionRow};
-use super::orders::Goals;
+use super::requests::Goals;
 use super::usage::ClusterUsage;
 use crate::gate::capabilities::Capability;
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId, TopicIdPartition};
@@ -281,7 +281,7 @@ impl ReplicaPlanner {
                 continue;
             }
             let can_wait = usize::from(!row.before.iter().any(|host| self.is_leaving(*host)));
-            let order = match arrival {
+            let request = match arrival {
                 Some(to) => {
                     turns[to][can_wait] += 1;
                     (1 + can_wait, turns[to][can_wait])
@@ -290,9 +290,9 @@ impl ReplicaPlanner {
             };
             let [from, to] = [&row.before, &row.now].map(|list| list.iter().map(|host| hosts[*host].id).collect());
             let (topic, index, bytes) = (topics[row.topic].0.id, row.index, row.bytes);
-            moves.push((order, PlannedMove { topic, index, from, to, bytes }));
+            moves.push((request, PlannedMove { topic, index, from, to, bytes }));
         }
-        moves.sort_by_key(|(order, _)| *order);
+        moves.sort_by_key(|(request, _)| *request);
         self.plan.moves = moves.into_iter().map(|(_, planned)| planned).collect();
         for (place, host) in hosts.iter().enumerate() {
             let total = |what| self.layout.total(what, place) as usize;

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::orders::{Goals, has_replicas};
+use super::requests::{Goals, has_replicas};
 use ottla_base::ids::BrokerId;
 use ottla_image::ClusterImage;
 use ottla_image::balancing::{BalancerNote, parse_brokers};

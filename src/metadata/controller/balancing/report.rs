@@ -2,8 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::orders::{BalancePolicy, Goals, draining, run_factor};
 use super::planner::{Hindrance, MovePlan, PlannedMove, plan};
+use super::requests::{BalancePolicy, Goals, draining, run_factor};
 use super::usage::ClusterUsage;
 use crate::controller::partition_change::without;
 use crate::gate::capabilities::explain_missing;

@@ -7,9 +7,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use super::orders::{BalancePolicy, Goals, run_factor};
 use super::presence::Presences;
 use super::report::report;
+use super::requests::{BalancePolicy, Goals, run_factor};
 use super::usage::ClusterUsage;
 use ottla_admin::balancing::{BalancingInquiry, BalancingReport, MOVES_NAMED_MAX};
 use ottla_base::env::Env;
@@ -119,8 +119,9 @@ impl BalancerSight {
         let is_silent = |id: &BrokerId| image.brokers.is_active(*id) && self.usage.of(*id).is_none();
         let silent = goals.members(image).into_iter().find(is_silent);
         let silent = silent.filter(|_| steady < USAGE_TIMEOUT && image.brokers.len() > 1);
-        let is_ordered = run_factor(image).is_some() || !goals.draining.is_empty() || !goals.remembers;
-        let settles = goals.balance && !is_ordered && steady < SETTLING && !sabotage::on(sabotage::MovedDuringRestart);
+        let is_requested = run_factor(image).is_some() || !goals.draining.is_empty() || !goals.remembers;
+        let settles =
+            goals.balance && !is_requested && steady < SETTLING && !sabotage::on(sabotage::MovedDuringRestart);
         restart
             .or_else(|| silent.map(|id| format!("broker {id} has not reported its disk usage yet")))
             .or_else(|| settles.then(|| "a broker just joined or left, and others may follow".to_owned()))

@@ -1,14 +1,14 @@
 //! The requests by which the balancer carries out a plan, and keeps its notes.
 //!
 //! Invariants: a reassignment of the balancer adds one replica, and removes at most one once that is in sync. So
-//! neither its end nor its cancelling makes an ISR smaller. A move starts only if the orders, the brokers and its
+//! neither its end nor its cancelling makes an ISR smaller. A move starts only if the requests, the brokers and its
 //! partition are still as they were when it was planned. Pure.
 
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 
-use super::orders::{BalancePolicy, Goals, end_drains, end_run, pin};
 use super::planner::PlannedMove;
+use super::requests::{BalancePolicy, Goals, end_drains, end_run, pin};
 use crate::controller::partition_change::{Election, Plan, without};
 use crate::controller::reassignments::{cancel, move_to};
 use crate::controller::round::{ControllerRequest, Round};
@@ -37,7 +37,7 @@ pub struct KeepNotes {
 }
 
 impl ControllerRequest for KeepNotes {
-    /// False if the orders have changed, or more is to be deleted: ask again.
+    /// False if the requests have changed, or more is to be deleted: ask again.
     type Answer = bool;
 
     fn decide(self, round: &mut Round) -> bool {
@@ -88,7 +88,7 @@ pub struct EndRun {
 }
 
 impl ControllerRequest for EndRun {
-    /// False if another run was ordered meanwhile.
+    /// False if another run was requested meanwhile.
     type Answer = bool;
 
     fn decide(self, round: &mut Round) -> bool {

@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::orders::{BalancePolicy, Goals, run_factor};
 use super::planner::{MovePlan, PlannedMove, plan};
+use super::requests::{BalancePolicy, Goals, run_factor};
 use super::state::{BalancerSight, CANCEL_PAUSE};
 use super::steps::{EndRun, KeepNotes, StartMoves};
 use super::usage::ClusterUsage;
@@ -89,7 +89,7 @@ impl ReplicaBalancer<'_> {
         }
         let is_pause_over = self.paused.is_some_and(|since| now.duration_since(since) >= CANCEL_PAUSE);
         let forgets = now.duration_since(self.last_move) >= MEMORY;
-        let is_new_order = !goals.fits(image, &policy);
+        let is_new_request = !goals.fits(image, &policy);
         let overfull = seen.usage.overfull(policy.disk_percent_max);
         let absent = seen.absent(image, &policy, now);
         let keep = KeepNotes { goals: goals.clone(), policy, overfull, absent, is_pause_over, forgets };
@@ -98,7 +98,7 @@ impl ReplicaBalancer<'_> {
             self.last_move = now;
         }
         let image = tasks.published.image();
-        if is_new_order || goals.is_empty() || !are_kept || seen.resting(&image, (&goals, &policy), now).is_some() {
+        if is_new_request || goals.is_empty() || !are_kept || seen.resting(&image, (&goals, &policy), now).is_some() {
             self.queue = None;
             return Ok(());
         }

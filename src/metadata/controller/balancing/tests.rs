@@ -7,9 +7,9 @@ use std::time::Duration;
 use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
-use super::orders::{BalancePolicy, Goals, run_factor};
 use super::planner::{Hindrance, MovePlan, PlannedMove, plan};
 use super::presence::Presences;
+use super::requests::{BalancePolicy, Goals, run_factor};
 use super::steps::{EndRun, KeepNotes, StartMoves};
 use super::usage::{BrokerUsage, ClusterUsage};
 use crate::controller::placement::place_in;

@@ -32,7 +32,7 @@ impl MirroringCluster {
         answer
     }
 
-    fn order_stop(&mut self, is_forced: bool) {
+    fn command_stop(&mut self, is_forced: bool) {
         self.change(MirrorChange::Order { topics: None, state: MirrorState::Stopping, is_forced }).unwrap();
     }
 
@@ -90,7 +90,7 @@ fn a_stop_takes_all_its_topics_or_none() {
     let mut cluster = MirroringCluster::new();
     let all: [(&str, &[Offset]); 2] = [("a", &[5, 6]), ("b", &[7])];
     assert!(!cluster.promote(&all, false), "no stop is ordered");
-    cluster.order_stop(false);
+    cluster.command_stop(false);
     assert!(!cluster.promote(&all[..1], false), "a topic is missing");
     assert!(!cluster.promote(&[("a", &[5]), all[1]], false), "a partition is missing");
     assert!(cluster.change(MirrorChange::Delete).is_err());
@@ -109,7 +109,7 @@ fn only_force_stops_a_topic_that_has_failed() {
     let mut cluster = MirroringCluster::new();
     cluster.fail(502, MirrorCure::AcceptLoss);
     for is_forced in [false, true] {
-        cluster.order_stop(is_forced);
+        cluster.command_stop(is_forced);
         assert_eq!(cluster.promote(&[("a", &[5, 6]), ("b", &[7])], is_forced), is_forced);
     }
 }
@@ -123,6 +123,9 @@ fn a_recovery_accepts_the_loss_that_was_named_or_copies_anew_under_another_id() 
     cluster.change(MirrorChange::Order { topics, state: MirrorState::Stopping, is_forced: false }).unwrap();
     cluster.change(MirrorChange::Recover(None)).unwrap();
     assert_eq!((cluster.note("a").failures.len(), cluster.note("a").accepted), (0, [(0, 7)].into()));
-    let anew = cluster.note("b");
-    assert_eq!((anew.id, anew.source_id, anew.state, anew.failures.len()), (9001, 502, MirrorState::Stopping, 0));
+    let restarted = cluster.note("b");
+    assert_eq!(
+        (restarted.id, restarted.source_id, restarted.state, restarted.failures.len()),
+        (9001, 502, MirrorState::Stopping, 0)
+    );
 }

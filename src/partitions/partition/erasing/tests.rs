@@ -10,7 +10,7 @@ use crate::partition::moving::MoveProgress;
 use crate::partition::reading::Isolation;
 use crate::test_cluster::{ID, TestCluster, data_dir, read_request};
 use ottla_base::ids::{BrokerId, KafkaUuid};
-use ottla_metadata::{ClusterImage, MetadataRecord, Order, OrderChange, OrderKind, PartitionRegistration};
+use ottla_metadata::{ClusterImage, Job, JobChange, JobKind, MetadataRecord, PartitionRegistration};
 use ottla_records::{BatchBuilder, BatchHeader, key_hash, records};
 use ottla_storage::engine::MemoryDisk;
 
@@ -24,19 +24,19 @@ async fn produce(leader: &Arc<Partition>, batches: usize) {
     leader.all_synced().await.unwrap();
 }
 
-fn erase_a(leader: &Partition) -> Orders {
-    let order = Order {
+fn erase_a(leader: &Partition) -> Jobs {
+    let job = Job {
         id: 1,
-        kind: OrderKind::Erase,
+        kind: JobKind::Erase,
         given_ms: 0,
         salt: 3,
         topic: ID.topic,
         topic_name: "t".into(),
         hashes: [key_hash(3, b"a")].into(),
-        ends: vec![leader.end_for_order().unwrap()],
+        ends: vec![leader.end_for_job().unwrap()],
         brokers: Vec::new(),
     };
-    ClusterImage::default().replay(&[MetadataRecord::Order(OrderChange::Given(Arc::new(order)))]).orders
+    ClusterImage::default().replay(&[MetadataRecord::Order(JobChange::Given(Arc::new(job)))]).orders
 }
 
 /// How many records with the keys `a` and `b` a reader gets.
@@ -52,8 +52,8 @@ async fn served(partition: &Arc<Partition>) -> (usize, usize) {
     [b"a", b"b"].map(|key| keys.iter().filter(|found| found[..] == key[..]).count()).into()
 }
 
-async fn turn(partition: &Arc<Partition>, orders: &Orders, steps: u32) -> RewriteTurn {
-    partition.rewrite(orders, steps, |_| async {}).await.unwrap()
+async fn turn(partition: &Arc<Partition>, jobs: &Jobs, steps: u32) -> RewriteTurn {
+    partition.rewrite(jobs, steps, |_| async {}).await.unwrap()
 }
 
 fn led_by_1() -> TestCluster {
@@ -66,13 +66,13 @@ fn led_by_1() -> TestCluster {
 async fn records_are_hidden_at_once_and_a_pass_goes_on_after_every_crash() {
     let mut cluster = led_by_1();
     produce(cluster.partition(1), 35).await;
-    let orders = erase_a(cluster.partition(1));
+    let jobs = erase_a(cluster.partition(1));
     produce(cluster.partition(1), 1).await;
     let (bytes_before, mut crashes) = (cluster.partition(1).size().0, 0);
     loop {
-        cluster.partition(1).follow_orders(&orders, false);
+        cluster.partition(1).follow_jobs(&jobs, false);
         assert_eq!(served(cluster.partition(1)).await, (1, 36));
-        if turn(cluster.partition(1), &orders, 1).await == RewriteTurn::Done {
+        if turn(cluster.partition(1), &jobs, 1).await == RewriteTurn::Done {
             break;
         }
         let (done, written) = DiskWrite::new();
@@ -89,10 +89,10 @@ async fn records_are_hidden_at_once_and_a_pass_goes_on_after_every_crash() {
 }
 
 #[tokio::test]
-async fn a_follower_stores_no_erased_record_of_a_leader_that_lacks_the_order() {
+async fn a_follower_stores_no_erased_record_of_a_leader_that_lacks_the_job() {
     let cluster = led_by_1();
     produce(cluster.partition(1), 3).await;
-    cluster.partition(2).follow_orders(&erase_a(cluster.partition(1)), false);
+    cluster.partition(2).follow_jobs(&erase_a(cluster.partition(1)), false);
     cluster.catch_up(&[2, 3]).await;
     assert!(cluster.partition(2).core.lock().hidden().is_empty());
     assert_eq!((served(cluster.partition(2)).await, served(cluster.partition(3)).await), ((0, 3), (3, 3)));
@@ -105,10 +105,10 @@ async fn a_replica_that_has_diverged_erases_beyond_the_end_and_can_still_truncat
     cluster.catch_up(&[2, 3]).await;
     produce(cluster.partition(1), 2).await;
     cluster.elect(2, &[2, 3], &[1, 2, 3]);
-    let (orders, old) = (erase_a(cluster.partition(2)), cluster.partition(1));
+    let (jobs, old) = (erase_a(cluster.partition(2)), cluster.partition(1));
     produce(cluster.partition(2), 1).await;
-    [old, cluster.partition(2)].into_iter().for_each(|replica| replica.follow_orders(&orders, false));
-    while turn(old, &orders, 9).await != RewriteTurn::Done {}
+    [old, cluster.partition(2)].into_iter().for_each(|replica| replica.follow_jobs(&jobs, false));
+    while turn(old, &jobs, 9).await != RewriteTurn::Done {}
     assert_eq!(served(old).await, (0, 4));
     cluster.catch_up(&[1]).await;
     assert_eq!(served(old).await, (1, 3));
@@ -121,13 +121,13 @@ async fn a_truncation_ends_the_steps_and_nothing_comes_back() {
     cluster.catch_up(&[2, 3]).await;
     produce(cluster.partition(1), 25).await;
     cluster.elect(2, &[2, 3], &[1, 2, 3]);
-    let (orders, old) = (erase_a(cluster.partition(2)), cluster.partition(1));
-    old.follow_orders(&orders, false);
+    let (jobs, old) = (erase_a(cluster.partition(2)), cluster.partition(1));
+    old.follow_jobs(&jobs, false);
     let truncate = |_| async { assert_eq!(cluster.fetch(1).await, Ok(false)) };
-    assert_eq!(old.rewrite(&orders, 9, truncate).await, Ok(RewriteTurn::More));
-    turn(old, &orders, 0).await;
+    assert_eq!(old.rewrite(&jobs, 9, truncate).await, Ok(RewriteTurn::More));
+    turn(old, &jobs, 0).await;
     assert_eq!(old.rewritten().unwrap().pass.map(|pass| pass.up_to), Some(4), "it would meet appends");
-    while turn(old, &orders, 9).await != RewriteTurn::Done {}
+    while turn(old, &jobs, 9).await != RewriteTurn::Done {}
     assert_eq!((served(old).await, cluster.ends(1).1), ((0, 2), 4));
 }
 
@@ -148,9 +148,9 @@ async fn a_mirror_does_not_copy_erased_records_again() {
     let cluster = led_by_1();
     let (source, mirror) = (cluster.partition(1), cluster.partition(2));
     produce(source, 3).await;
-    let completed = MetadataRecord::Order(OrderChange::Completed { id: 1, at_ms: 0 });
-    let orders = ClusterImage { orders: erase_a(source), ..ClusterImage::default() }.replay(&[completed]).orders;
-    mirror.follow_orders(&orders, true);
+    let completed = MetadataRecord::Order(JobChange::Completed { id: 1, at_ms: 0 });
+    let jobs = ClusterImage { orders: erase_a(source), ..ClusterImage::default() }.replay(&[completed]).orders;
+    mirror.follow_jobs(&jobs, true);
     let leader = Some(BrokerId(2));
     let registration =
         PartitionRegistration { leader, leader_epoch: 9, partition_epoch: 9, ..cluster.registration.clone() };

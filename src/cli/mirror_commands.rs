@@ -1,6 +1,6 @@
-//! The orders of `ottla cluster-mirrors`, and what it says before and after each.
+//! The commands of `ottla cluster-mirrors`, and what it says before and after each.
 //!
-//! Invariant: with `--json`, standard output has one line if the order is carried out, and sentences go to standard
+//! Invariant: with `--json`, standard output has one line if the command is carried out, and sentences go to standard
 //! error.
 
 use std::collections::BTreeSet;
@@ -27,8 +27,8 @@ const NO_TOPICS: &str = "The mirror has no topics, so nothing was copied. Run --
 const IS_FINAL: &str =
     "The topics are STOPPED, which cannot be undone. To mirror a topic again, first delete it from this cluster";
 
-/// One order to one mirror.
-pub(super) struct MirrorCommand<'a> {
+/// One command to one mirror.
+pub(super) struct MirrorInvocation<'a> {
     pub client: &'a KafkaClient,
     pub name: &'a str,
     pub choice: &'a MirrorTopicChoice,
@@ -36,7 +36,7 @@ pub(super) struct MirrorCommand<'a> {
     pub began: Instant,
 }
 
-impl MirrorCommand<'_> {
+impl MirrorInvocation<'_> {
     pub(super) async fn create(&self, source: MirrorSource) -> Result<(), String> {
         self.give(MirrorAction::Create(source)).await?;
         self.done(format!("Created mirror {}; its source is reachable. Use --start to begin mirroring", self.name), &[])
@@ -129,7 +129,7 @@ impl MirrorCommand<'_> {
             words::losses(&before).iter().for_each(|loss| self.say(loss));
         }
         let topics = self.give(MirrorAction::Stop { topics: self.choice.patterns.clone(), force }).await?;
-        // The answer to an order that was sent twice lacks what the first has stopped.
+        // The answer to a command that was sent twice lacks what the first has stopped.
         let topics = topics.into_iter().chain(unstopped(&before)).collect();
         let earlier = before.topics.iter().filter(|topic| topic.state == MirrorState::Stopped);
         let earlier = earlier.map(|topic| topic.name.clone()).collect();

@@ -1,4 +1,4 @@
-//! What users have ordered, and what their other requests mean for the balancer. Pure.
+//! What users have requested, and what their other requests mean for the balancer. Pure.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -69,7 +69,7 @@ impl Goals {
         ids.filter(|id| !self.draining.contains(id) && !self.gone.contains(id)).collect()
     }
 
-    /// True if the orders in `image` are still those that these goals were made from.
+    /// True if the requests in `image` are still those that these goals were made from.
     pub fn fits(&self, image: &ClusterImage, policy: &BalancePolicy) -> bool {
         *self == Goals::of(image, policy, self.gone.clone())
             && BalancerNote::Members.of(image) == Some(join_brokers(&self.members(image)))
@@ -106,7 +106,7 @@ pub fn has_replicas(image: &ClusterImage, id: BrokerId) -> bool {
     image.topics.iter().any(|topic| topic.partitions.iter().any(|partition| partition.replicas.contains(&id)))
 }
 
-/// What a change of the cluster's settings to `next` entails; `names` says whether it names a key. A new order ends a
+/// What a change of the cluster's settings to `next` entails; `names` says whether it names a key. A new request ends a
 /// pause, and a new run forgets the pins and the earlier moves.
 pub fn on_settings(
     image: &ClusterImage,

@@ -1,58 +1,56 @@
-//! Orders to erase records and to change keys: giving one, and asking how far it is.
+//! Jobs to erase records and to change keys: giving one, and asking how far it is.
 
 use std::time::Duration;
 
 use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::Destination;
-use ottla_admin::orders::{
-    GiveOrder, KeysInquiry, NodeKeys, OrderAction, OrderList, OrderPageInquiry, OrdersInquiry, to_hex,
-};
+use ottla_admin::jobs::{JobAction, JobList, JobPageInquiry, JobsInquiry, KeysInquiry, NodeKeys, StartJob, to_hex};
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::KafkaUuid;
 use ottla_records::key_hash;
 
-/// How long a new order may take to reach the brokers that answer.
+/// How long a new job may take to reach the brokers that answer.
 const SPREAD_TIMEOUT: Duration = Duration::from_secs(10);
 
-/// An order that the cluster has taken.
+/// A job that the cluster has taken.
 #[derive(Clone, Debug)]
-pub struct GivenOrder {
+pub struct StartedJob {
     pub id: u32,
     /// The live brokers that have not confirmed it. No other serves a record that it erases.
     pub unconfirmed: Vec<SilentNode>,
 }
 
 impl KafkaClient {
-    /// Gives an order, and waits until it is in effect on the live brokers. Only hashes of `keys` are sent.
+    /// Gives a job, and waits until it is in effect on the live brokers. Only hashes of `keys` are sent.
     pub async fn give_order(
         &self,
-        action: OrderAction,
+        action: JobAction,
         topic: &str,
         keys: &[Vec<u8>],
-    ) -> Result<GivenOrder, ClientError> {
+    ) -> Result<StartedJob, ClientError> {
         let KafkaUuid(salt) = self.env().random_uuid();
         let hashes = keys.iter().map(|key| to_hex(key_hash(salt, key))).collect();
-        let order = GiveOrder { salt: to_hex(salt), action, topic: topic.to_owned(), hashes };
-        let id = self.ask(Destination::Any, &order).await?;
+        let job = StartJob { salt: to_hex(salt), action, topic: topic.to_owned(), hashes };
+        let id = self.ask(Destination::Any, &job).await?;
         let deadline = self.env().now() + SPREAD_TIMEOUT;
         loop {
-            let Gathered { answers, silent: mut unconfirmed } = self.ask_all(&OrdersInquiry { id: Some(id) }).await?;
+            let Gathered { answers, silent: mut unconfirmed } = self.ask_all(&JobsInquiry { id: Some(id) }).await?;
             let behind = answers.iter().filter(|(_, list)| list.in_effect < id);
             let silent = unconfirmed.len();
             unconfirmed.extend(
                 behind.map(|(node, _)| SilentNode { node: *node, why: "it has not received the job yet".into() }),
             );
             if unconfirmed.len() == silent || self.env().now() >= deadline {
-                return Ok(GivenOrder { id, unconfirmed });
+                return Ok(StartedJob { id, unconfirmed });
             }
             self.env().sleep(Duration::from_millis(20)).await;
         }
     }
 
-    /// One order, or all, as one broker knows them.
-    pub async fn orders(&self, id: Option<u32>) -> Result<OrderList, ClientError> {
-        self.ask(Destination::Any, &OrdersInquiry { id }).await
+    /// One job, or all, as one broker knows them.
+    pub async fn orders(&self, id: Option<u32>) -> Result<JobList, ClientError> {
+        self.ask(Destination::Any, &JobsInquiry { id }).await
     }
 
     /// The root key of each live broker, and how far its topics are encrypted.
@@ -61,9 +59,9 @@ impl KafkaClient {
     }
 }
 
-/// All orders that `asked` selects, archived ones included, page by page. An older broker returns every order.
-pub async fn all_orders(client: &KafkaClient, mut asked: OrderPageInquiry) -> Result<OrderList, ClientError> {
-    let mut list = OrderList::default();
+/// All jobs that `asked` selects, archived ones included, page by page. An older broker returns every job.
+pub async fn all_jobs(client: &KafkaClient, mut asked: JobPageInquiry) -> Result<JobList, ClientError> {
+    let mut list = JobList::default();
     loop {
         let page = match client.ask(Destination::Any, &asked).await {
             Err(error) if error.lacks_facts() && asked.after == 0 => return client.orders(None).await,

@@ -1,79 +1,79 @@
-//! Orders to erase records and to change keys: taking one, and the reports that complete it (decision 31).
+//! Jobs to erase records and to change keys: taking one, and the reports that complete it (decision 31).
 //!
-//! Invariants: every request may be repeated. An order is complete when every registered broker has reported it, and
+//! Invariants: every request may be repeated. A job is complete when every registered broker has reported it, and
 //! the tier if it is used. The first report of a node stands. Pure.
 
 use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::controller::order_archive::archived_up_to;
+use crate::controller::job_archive::archived_up_to;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::mirror_notes::MirroredTopic;
-use ottla_admin::orders::{OrderAction, OrderWork};
+use ottla_admin::jobs::{JobAction, JobWork};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset, WallMillis};
 use ottla_image::ClusterImage;
 use ottla_image::history::History;
-use ottla_image::orders::{Order, OrderChange, OrderKind, OrderReport, OrderState};
+use ottla_image::jobs::{Job, JobChange, JobKind, JobReport, JobState};
 use ottla_image::record::MetadataRecord;
 use ottla_image::tier_notes::TierNote;
 use ottla_image::topics::Topic;
 
-/// The most record keys in open orders: 32 MB of hashes in the image of every node.
+/// The most record keys in open jobs: 32 MB of hashes in the image of every node.
 const OPEN_KEYS_MAX: usize = 2_000_000;
 
-/// An order before it has an id.
+/// A job before it has an id.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct NewOrder {
-    pub action: OrderAction,
+pub struct NewJob {
+    pub action: JobAction,
     pub salt: u128,
-    /// The id of the topic; 0 for an order that has none.
+    /// The id of the topic; 0 for a job that has none.
     pub topic: u128,
     pub hashes: Vec<u128>,
     /// For an erasure, the log end and the leader epoch of every partition.
     pub ends: Vec<(Offset, LeaderEpoch)>,
 }
 
-/// What a broker asks of the controller about orders.
+/// What a broker asks of the controller about jobs.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub enum OrderRequest {
-    Give(NewOrder),
+pub enum JobRequest {
+    Give(NewJob),
     /// Without a node, it is the report of the tier.
     Report {
         id: u32,
         node: Option<BrokerId>,
-        work: OrderWork,
+        work: JobWork,
     },
 }
 
-/// An [`OrderRequest`] with the time. The answer is the id of the order.
-pub struct ChangeOrders {
-    pub request: OrderRequest,
+/// An [`JobRequest`] with the time. The answer is the id of the job.
+pub struct ChangeJobs {
+    pub request: JobRequest,
     pub now_ms: WallMillis,
 }
 
-impl ControllerRequest for ChangeOrders {
+impl ControllerRequest for ChangeJobs {
     type Answer = Result<u32, ApiError>;
 
     fn decide(self, round: &mut Round) -> Self::Answer {
         match self.request {
-            OrderRequest::Give(order) => give(round, order, self.now_ms),
-            OrderRequest::Report { id, node, work } => {
-                let OrderWork { records_removed, places, keys_destroyed, is_given_up, root, .. } = work;
+            JobRequest::Give(job) => give(round, job, self.now_ms),
+            JobRequest::Report { id, node, work } => {
+                let JobWork { records_removed, places, keys_destroyed, is_given_up, root, .. } = work;
                 report(
                     round,
                     id,
                     node,
-                    OrderReport { at_ms: self.now_ms, records_removed, places, keys_destroyed, is_given_up, root },
+                    JobReport { at_ms: self.now_ms, records_removed, places, keys_destroyed, is_given_up, root },
                 )
             }
         }
     }
 }
 
-/// The registered brokers that an order waits for, and whether it waits for the tier.
-pub fn awaited_by(state: &OrderState, image: &ClusterImage) -> (Vec<BrokerId>, bool) {
+/// The registered brokers that a job waits for, and whether it waits for the tier.
+pub fn awaited_by(state: &JobState, image: &ClusterImage) -> (Vec<BrokerId>, bool) {
     if state.completed_ms.is_some() {
         return (Vec::new(), false);
     }
@@ -86,24 +86,24 @@ pub fn has_bucket(image: &ClusterImage) -> bool {
     image.tier.is_used() || image.tier.owner.other.is_some_and(|generation| generation > 0)
 }
 
-fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32, ApiError> {
-    let NewOrder { action, salt, topic, mut hashes, ends } = order;
+fn give(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32, ApiError> {
+    let NewJob { action, salt, topic, mut hashes, ends } = job;
     let (image, topic) = (round.image(), KafkaUuid(topic));
     let kind = match action {
-        OrderAction::Erase => OrderKind::Erase,
-        OrderAction::EraseAndRetire => OrderKind::EraseAndRetire,
-        OrderAction::Rotate => OrderKind::Rotate,
-        OrderAction::Retire => OrderKind::Retire,
-        OrderAction::RotateRoot => OrderKind::RotateRoot,
-        OrderAction::RetireDeleted => OrderKind::RetireDeleted,
+        JobAction::Erase => JobKind::Erase,
+        JobAction::EraseAndRetire => JobKind::EraseAndRetire,
+        JobAction::Rotate => JobKind::Rotate,
+        JobAction::Retire => JobKind::Retire,
+        JobAction::RotateRoot => JobKind::RotateRoot,
+        JobAction::RetireDeleted => JobKind::RetireDeleted,
     };
-    if kind == OrderKind::RetireDeleted {
+    if kind == JobKind::RetireDeleted {
         // A broker may carry it out weeks later, and must spare what was deleted since.
         hashes = image.topics.deletions().map(|id| id.0).collect();
     }
     hashes.sort_unstable();
     hashes.dedup();
-    let is_same = |it: &Order| it.salt == salt && it.kind == kind && (!kind.erases() || *it.hashes == *hashes);
+    let is_same = |it: &Job| it.salt == salt && it.kind == kind && (!kind.erases() || *it.hashes == *hashes);
     if let Some(known) = image.orders.of_topic(topic).rfind(|state| is_same(&state.order)) {
         return Ok(known.order.id);
     }
@@ -116,7 +116,7 @@ fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32,
         return Err(ApiError::new(ErrorCode::PolicyViolation, why));
     }
     let (topic_name, fits) = match kind {
-        OrderKind::RotateRoot | OrderKind::RetireDeleted if topic.is_zero() => (String::new(), ends.is_empty()),
+        JobKind::RotateRoot | JobKind::RetireDeleted if topic.is_zero() => (String::new(), ends.is_empty()),
         _ => {
             let topic = image.topics.by_id(topic).ok_or(ErrorCode::UnknownTopicId)?;
             (topic.name.to_string(), if kind.erases() { are_current(&ends, topic, image) } else { ends.is_empty() })
@@ -129,12 +129,12 @@ fn give(round: &mut Round, order: NewOrder, given_ms: WallMillis) -> Result<u32,
         ));
     }
     let (id, brokers) = (next_id(image), image.brokers.iter().map(|broker| broker.id).collect());
-    let order = Order { id, kind, given_ms, salt, topic, topic_name, hashes: hashes.into(), ends, brokers };
-    round.accept(vec![MetadataRecord::Order(OrderChange::Given(Arc::new(order)))]);
+    let job = Job { id, kind, given_ms, salt, topic, topic_name, hashes: hashes.into(), ends, brokers };
+    round.accept(vec![MetadataRecord::Order(JobChange::Given(Arc::new(job)))]);
     Ok(id)
 }
 
-/// A recovery may have lost orders that logs and key rings remember by their ids, and would take a new one for done.
+/// A recovery may have lost jobs that logs and key rings remember by their ids, and would take a new one for done.
 /// So ids then continue at the controller's epoch, which a recovery raises above all that was.
 fn next_id(image: &ClusterImage) -> u32 {
     let is_recovered = History::of(image).is_some_and(|history| !history.recoveries.is_empty());
@@ -151,7 +151,7 @@ fn are_current(ends: &[(Offset, LeaderEpoch)], topic: &Topic, image: &ClusterIma
     ends.len() == topic.partitions.len() && (is_mirror || pairs.all(|(it, (_, epoch))| it.leader_epoch == *epoch))
 }
 
-fn report(round: &mut Round, id: u32, node: Option<BrokerId>, mut report: OrderReport) -> Result<u32, ApiError> {
+fn report(round: &mut Round, id: u32, node: Option<BrokerId>, mut report: JobReport) -> Result<u32, ApiError> {
     let (at_ms, unknown) =
         (report.at_ms, || ApiError::new(ErrorCode::ResourceNotFound, format!("job {id} does not exist")));
     if round.image().orders.by_id(id).is_none() && id <= archived_up_to(round.image()) {
@@ -170,12 +170,12 @@ fn report(round: &mut Round, id: u32, node: Option<BrokerId>, mut report: OrderR
                 records.push(note.record(None));
             }
         }
-        records.push(MetadataRecord::Order(OrderChange::Reported { id, node, report }));
+        records.push(MetadataRecord::Order(JobChange::Reported { id, node, report }));
         round.accept(records);
     }
     let state = round.image().orders.by_id(id).ok_or_else(unknown)?;
     if state.completed_ms.is_none() && awaited_by(state, round.image()) == (Vec::new(), false) {
-        round.accept(vec![MetadataRecord::Order(OrderChange::Completed { id, at_ms })]);
+        round.accept(vec![MetadataRecord::Order(JobChange::Completed { id, at_ms })]);
     }
     Ok(id)
 }

@@ -1,6 +1,6 @@
-//! Orders to erase records and to change keys, their progress, and the keys of a node (decision 31). Pure.
+//! Jobs to erase records and to change keys, their progress, and the keys of a node (decision 31). Pure.
 //!
-//! Invariant: no record key travels, only its hash under the salt of the order. Salts and hashes are 32 hexadecimal
+//! Invariant: no record key travels, only its hash under the salt of the job. Salts and hashes are 32 hexadecimal
 //! digits, since many readers of JSON round large numbers.
 
 use serde::{Deserialize, Serialize};
@@ -8,32 +8,32 @@ use serde::{Deserialize, Serialize};
 use crate::Inquiry;
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, WallMillis};
 
-/// Most record keys in one order.
-pub const ORDER_KEYS_MAX: usize = 10_000;
+/// Most record keys in one job.
+pub const JOB_KEYS_MAX: usize = 10_000;
 
-/// Gives an order. Any broker takes it. To erase needs Delete on the topic, and all that changes keys Alter on the
+/// Gives a job. Any broker takes it. To erase needs Delete on the topic, and all that changes keys Alter on the
 /// cluster.
 #[derive(Clone, Debug, Serialize, Deserialize)]
-pub struct GiveOrder {
-    /// Random. A request with the salt of an order gets that order's id, so it may be sent again.
+pub struct StartJob {
+    /// Random. A request with the salt of a job gets that job's id, so it may be sent again.
     pub salt: String,
-    pub action: OrderAction,
+    pub action: JobAction,
     /// Empty for `RotateRoot` and `RetireDeleted`.
     pub topic: String,
     /// Of the record keys to erase.
     pub hashes: Vec<String>,
 }
 
-impl Inquiry for GiveOrder {
+impl Inquiry for StartJob {
     const NAME: &'static str = "give-order";
-    /// The id of the order.
+    /// The id of the job.
     type Answer = u32;
 }
 
-/// What an order asks for.
+/// What a job asks for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
-pub enum OrderAction {
+pub enum JobAction {
     Erase,
     EraseAndRetire,
     Rotate,
@@ -43,35 +43,35 @@ pub enum OrderAction {
     RetireDeleted,
 }
 
-/// Asks one broker for an order, or for all. It leaves out the orders of topics that the client may not describe;
+/// Asks one broker for a job, or for all. It leaves out the jobs of topics that the client may not describe;
 /// those without a topic need Describe on the cluster.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
-pub struct OrdersInquiry {
+pub struct JobsInquiry {
     pub id: Option<u32>,
 }
 
-impl Inquiry for OrdersInquiry {
+impl Inquiry for JobsInquiry {
     const NAME: &'static str = "orders";
-    type Answer = OrderList;
+    type Answer = JobList;
 }
 
 /// The answer of one broker.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct OrderList {
+pub struct JobList {
     pub cluster_id: String,
-    /// This broker serves no record that an order up to this one erases.
+    /// This broker serves no record that a job up to this one erases.
     pub in_effect: u32,
-    pub orders: Vec<OrderFacts>,
+    pub orders: Vec<JobDetails>,
 }
 
-/// Asks one broker for some orders, archived ones included, with the permissions of [`OrdersInquiry`].
+/// Asks one broker for some jobs, archived ones included, with the permissions of [`JobsInquiry`].
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct OrderPageInquiry {
-    /// The page begins after the order with this id.
+pub struct JobPageInquiry {
+    /// The page begins after the job with this id.
     pub after: u32,
-    /// Only the orders of topics with one of these names or ids; empty for all.
+    /// Only the jobs of topics with one of these names or ids; empty for all.
     pub topics: Vec<String>,
     /// Without it, salts, hashes and ends are left out.
     pub with_hashes: bool,
@@ -79,28 +79,28 @@ pub struct OrderPageInquiry {
     pub is_for_mirror: bool,
 }
 
-impl Inquiry for OrderPageInquiry {
+impl Inquiry for JobPageInquiry {
     const NAME: &'static str = "order-page";
-    type Answer = OrderPage;
+    type Answer = JobPage;
 }
 
-/// Orders in ascending order.
+/// Jobs in ascending order.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct OrderPage {
+pub struct JobPage {
     pub cluster_id: String,
-    pub orders: Vec<OrderFacts>,
+    pub orders: Vec<JobDetails>,
     /// The `after` of the next page; `None` on the last.
     pub next: Option<u32>,
 }
 
-/// All that the cluster knows of an order: what a receipt is made of.
+/// All that the cluster knows of a job: what a receipt is made of.
 #[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct OrderFacts {
+pub struct JobDetails {
     pub id: u32,
-    pub action: OrderAction,
+    pub action: JobAction,
     pub given_ms: WallMillis,
-    /// Name and id; both are empty if the order has no topic.
+    /// Name and id; both are empty if the job has no topic.
     pub topic: String,
     pub topic_id: String,
     /// How many record keys it erases.
@@ -109,14 +109,14 @@ pub struct OrderFacts {
     pub salt: String,
     pub hashes: Vec<String>,
     /// Records are erased below these ends, and in all earlier leader epochs.
-    pub ends: Vec<OrderedEnd>,
+    pub ends: Vec<JobEnd>,
     /// The nodes that have done their part, by id.
-    pub nodes: Vec<(i32, OrderWork)>,
+    pub nodes: Vec<(i32, JobWork)>,
     /// Registered brokers that have not, each with true if it is fenced, and so probably away.
     pub awaited: Vec<(i32, bool)>,
     /// Brokers that left the cluster without having done it. Their disks were not reached.
     pub departed: Vec<i32>,
-    pub tier: Option<OrderWork>,
+    pub tier: Option<JobWork>,
     pub awaits_tier: bool,
     /// When nothing was awaited any more.
     pub completed_ms: Option<WallMillis>,
@@ -124,16 +124,16 @@ pub struct OrderFacts {
 
 /// Where a partition ended when an erasure was ordered.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
-pub struct OrderedEnd {
+pub struct JobEnd {
     pub partition: PartitionIndex,
     pub end: Offset,
     pub epoch: LeaderEpoch,
 }
 
-/// What a node, or the tier, has done of an order.
+/// What a node, or the tier, has done of a job.
 #[derive(Clone, Default, PartialEq, Eq, Debug, Serialize, Deserialize)]
 #[serde(default)]
-pub struct OrderWork {
+pub struct JobWork {
     /// The controller sets it.
     pub at_ms: WallMillis,
     pub records_removed: u64,
@@ -155,7 +155,7 @@ pub struct LedEndsInquiry {
 
 impl Inquiry for LedEndsInquiry {
     const NAME: &'static str = "led-ends";
-    type Answer = Vec<OrderedEnd>;
+    type Answer = Vec<JobEnd>;
 }
 
 /// Asks one broker how far its data is encrypted. It needs Describe on the cluster.
@@ -195,7 +195,7 @@ pub struct TierRootKey {
 #[serde(default)]
 pub struct TopicEncryption {
     pub name: String,
-    /// Of the key for new data: the id of the order that brought it, or 0.
+    /// Of the key for new data: the id of the job that brought it, or 0.
     pub generation: u32,
     pub logs: usize,
     /// Those of them of which the disk may still hold plain bytes. 0: the topic is wholly encrypted on this broker.

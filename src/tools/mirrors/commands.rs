@@ -1,7 +1,7 @@
-//! The orders to a mirror, and the looks at it that come before them. Errors are sentences without a full stop.
+//! The commands to a mirror, and the looks at it that come before them. Errors are sentences without a full stop.
 
 use super::choice::MirrorTopicChoice;
-use ottla_admin::mirrors::{MirrorAction, MirrorFacts, MirrorOrder, TopicPatterns};
+use ottla_admin::mirrors::{MirrorAction, MirrorCommand, MirrorFacts, TopicPatterns};
 use ottla_base::error::ErrorCode;
 use ottla_client::facts::ClusterMirrors;
 use ottla_client::{ClientError, Destination, KafkaClient};
@@ -20,9 +20,9 @@ pub fn find(all: Vec<MirrorFacts>, name: &str, choice: &MirrorTopicChoice) -> Re
     Ok(mirror)
 }
 
-/// Gives an order; returns the topics that it concerns.
+/// Gives a command; returns the topics that it concerns.
 pub async fn give(client: &KafkaClient, mirror: &str, action: MirrorAction) -> Result<Vec<String>, String> {
-    client.ask(Destination::Any, &MirrorOrder { mirror: mirror.to_owned(), action }).await.map_err(explained)
+    client.ask(Destination::Any, &MirrorCommand { mirror: mirror.to_owned(), action }).await.map_err(explained)
 }
 
 /// Recovers only the topics with a failure in `mirror`, which the user has been shown.
@@ -38,7 +38,8 @@ pub async fn recover(client: &KafkaClient, mirror: &MirrorFacts) -> Result<Vec<S
 
 /// A mirror that is gone counts as deleted: the first response may have been lost.
 pub async fn delete(client: &KafkaClient, mirror: &str) -> Result<(), String> {
-    match client.ask(Destination::Any, &MirrorOrder { mirror: mirror.to_owned(), action: MirrorAction::Delete }).await {
+    match client.ask(Destination::Any, &MirrorCommand { mirror: mirror.to_owned(), action: MirrorAction::Delete }).await
+    {
         Err(error) if error.code() != ErrorCode::ResourceNotFound => Err(explained(error)),
         _ => Ok(()),
     }

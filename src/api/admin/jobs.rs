@@ -1,4 +1,4 @@
-//! Orders to erase records and to change keys, their progress, and how far this broker's topics are encrypted.
+//! Jobs to erase records and to change keys, their progress, and how far this broker's topics are encrypted.
 
 use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
@@ -6,37 +6,37 @@ use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 
 use crate::context::{Context, Services};
-use crate::order_archive::{api_error, own_client, visit_archive};
-use crate::order_facts::facts_of;
+use crate::job_archive::{api_error, own_client, visit_archive};
+use crate::job_details::facts_of;
 use ottla_admin::framing::ANSWER_BYTES_MAX;
-use ottla_admin::orders::{
-    GiveOrder, KeysInquiry, LedEndsInquiry, NodeKeys, ORDER_KEYS_MAX, OrderAction, OrderFacts, OrderList, OrderPage,
-    OrderPageInquiry, OrderedEnd, OrdersInquiry, TierRootKey, TopicEncryption, from_hex,
+use ottla_admin::jobs::{
+    JOB_KEYS_MAX, JobAction, JobDetails, JobEnd, JobList, JobPage, JobPageInquiry, JobsInquiry, KeysInquiry,
+    LedEndsInquiry, NodeKeys, StartJob, TierRootKey, TopicEncryption, from_hex,
 };
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::ids::{KafkaUuid, LeaderEpoch, ORDER_ARCHIVE_TOPIC, Offset, internal_topics};
+use ottla_base::ids::{JOB_ARCHIVE_TOPIC, KafkaUuid, LeaderEpoch, Offset, internal_topics};
 use ottla_encryption::{fingerprint, fingerprints};
 use ottla_metadata::gate::features::ERASURE;
 use ottla_metadata::local_gate::check_features;
-use ottla_metadata::{ClusterImage, NewOrder, ResourceKind, Topic, archived_up_to};
+use ottla_metadata::{ClusterImage, NewJob, ResourceKind, Topic, archived_up_to};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-/// About how much of the orders one page passes over.
+/// About how much of the jobs one page passes over.
 const PAGE_BYTES: usize = 8 << 20;
 
-pub(super) async fn give(ctx: &Context, order: GiveOrder) -> Result<u32, ApiError> {
-    let GiveOrder { salt, action, topic: name, hashes } = order;
-    let erases = matches!(action, OrderAction::Erase | OrderAction::EraseAndRetire);
+pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> {
+    let StartJob { salt, action, topic: name, hashes } = job;
+    let erases = matches!(action, JobAction::Erase | JobAction::EraseAndRetire);
     if erases {
         ctx.require(Operation::Delete, ResourceType::Topic, &name)?;
     }
-    if action != OrderAction::Erase {
+    if action != JobAction::Erase {
         ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
     }
     let hashes: Option<Vec<u128>> = hashes.iter().map(|hash| from_hex(hash)).collect();
     let (salt, hashes) = from_hex(&salt).zip(hashes).ok_or_else(|| invalid("the salt or a hash is malformed"))?;
-    if hashes.is_empty() == erases || hashes.len() > ORDER_KEYS_MAX {
-        return Err(invalid(format!("an erasure requires 1 to {ORDER_KEYS_MAX} keys; other jobs do not accept keys")));
+    if hashes.is_empty() == erases || hashes.len() > JOB_KEYS_MAX {
+        return Err(invalid(format!("an erasure requires 1 to {JOB_KEYS_MAX} keys; other jobs do not accept keys")));
     }
     // An older leader would not report its log end, and the request would never reach the controller.
     check_features(&ctx.services.metadata, [&ERASURE])?;
@@ -47,31 +47,31 @@ pub(super) async fn give(ctx: &Context, order: GiveOrder) -> Result<u32, ApiErro
             None => Vec::new(),
         };
         let (keys, topic) = (hashes.len(), topic.map_or(0, |topic| topic.id.0));
-        let id = services.metadata.give_order(NewOrder { action, salt, topic, hashes, ends }).await?;
+        let id = services.metadata.give_order(NewJob { action, salt, topic, hashes, ends }).await?;
         log.note(format_args!("job {id} started: {action:?}, topic {name:?}, {keys} record keys"));
         Ok(id)
     });
     change.await
 }
 
-/// The topic of an order, if it has one and the order makes sense.
-fn topic_of(services: &Services, action: OrderAction, name: &str) -> Result<Option<Arc<Topic>>, ApiError> {
-    if action != OrderAction::Erase && root_of(services).is_none() {
+/// The topic of a job, if it has one and the job makes sense.
+fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option<Arc<Topic>>, ApiError> {
+    if action != JobAction::Erase && root_of(services).is_none() {
         return Err(invalid("encryption is not configured: ottla.encryption.root.key is not set on this broker"));
     }
-    if matches!(action, OrderAction::RotateRoot | OrderAction::RetireDeleted) {
+    if matches!(action, JobAction::RotateRoot | JobAction::RetireDeleted) {
         return Ok(None);
     }
     let image = services.metadata.image();
     let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("topic {name:?} does not exist"));
     let topic = image.topics.by_name(name).ok_or_else(unknown)?;
-    if matches!(action, OrderAction::Erase | OrderAction::EraseAndRetire) && internal_topics::is_internal(name) {
+    if matches!(action, JobAction::Erase | JobAction::EraseAndRetire) && internal_topics::is_internal(name) {
         return Err(invalid(format!("{name} stores coordinator state: delete the group or its offsets instead")));
     }
-    if matches!(action, OrderAction::Erase | OrderAction::EraseAndRetire) && name == ORDER_ARCHIVE_TOPIC {
+    if matches!(action, JobAction::Erase | JobAction::EraseAndRetire) && name == JOB_ARCHIVE_TOPIC {
         return Err(invalid(format!("{name} stores completed jobs, which are needed to restore data safely")));
     }
-    if action != OrderAction::Erase && !is_encrypted(services, &image, name) {
+    if action != JobAction::Erase && !is_encrypted(services, &image, name) {
         return Err(invalid(format!("topic {name} is not encrypted: set ottla.encrypt=true on it first")));
     }
     Ok(Some(topic.clone()))
@@ -82,7 +82,7 @@ async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset,
     let client = own_client(services);
     let asked = client.ask_all(&LedEndsInquiry { topic_id: topic.id.to_string() }).await;
     let answers = asked.map_err(api_error)?.answers;
-    let mut ends: Vec<OrderedEnd> = answers.into_iter().flat_map(|(_, ends)| ends).collect();
+    let mut ends: Vec<JobEnd> = answers.into_iter().flat_map(|(_, ends)| ends).collect();
     // Of two brokers that take themselves for the leader, the one with the later epoch counts.
     ends.sort_by_key(|end| end.epoch);
     let ends: BTreeMap<_, _> = ends.into_iter().map(|it| (it.partition, (it.end, it.epoch))).collect();
@@ -93,7 +93,7 @@ async fn ends_of(services: &Arc<Services>, topic: &Topic) -> Result<Vec<(Offset,
     (0..topic.partitions.len() as i32).map(end_of).collect()
 }
 
-pub(super) async fn led_ends(ctx: &Context, asked: LedEndsInquiry) -> Result<Vec<OrderedEnd>, ApiError> {
+pub(super) async fn led_ends(ctx: &Context, asked: LedEndsInquiry) -> Result<Vec<JobEnd>, ApiError> {
     let image = ctx.services.metadata.image();
     let Some(topic) = KafkaUuid::parse(&asked.topic_id).and_then(|id| image.topics.by_id(id)) else {
         return Ok(Vec::new());
@@ -102,66 +102,66 @@ pub(super) async fn led_ends(ctx: &Context, asked: LedEndsInquiry) -> Result<Vec
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
     let hosted = ctx.services.partitions.of_topic(topic.id).into_iter();
-    let led = hosted.filter_map(|partition| Some((partition.index(), partition.end_for_order()?)));
-    Ok(led.map(|(partition, (end, epoch))| OrderedEnd { partition, end, epoch }).collect())
+    let led = hosted.filter_map(|partition| Some((partition.index(), partition.end_for_job()?)));
+    Ok(led.map(|(partition, (end, epoch))| JobEnd { partition, end, epoch }).collect())
 }
 
-pub(super) async fn list(ctx: &Context, asked: OrdersInquiry) -> Result<OrderList, ApiError> {
+pub(super) async fn list(ctx: &Context, asked: JobsInquiry) -> Result<JobList, ApiError> {
     let image = ctx.services.metadata.image();
     ctx.services.reconciled().await;
     let is_in_effect = ctx.services.partitions.reconciled() >= image.index.next_offset;
     let ids = asked.id.map_or(1..=u32::MAX, |id| id..=id);
-    let all = OrderPageInquiry { with_hashes: true, ..OrderPageInquiry::default() };
-    let OrderPage { cluster_id, orders, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
+    let all = JobPageInquiry { with_hashes: true, ..JobPageInquiry::default() };
+    let JobPage { cluster_id, orders: jobs, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
     if next.is_some() && asked.id.is_none() {
         let why = "too many jobs for one response; use an `ottla` CLI of the same version as the broker";
         return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
     }
-    Ok(OrderList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders })
+    Ok(JobList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders: jobs })
 }
 
-pub(super) async fn page(ctx: &Context, asked: OrderPageInquiry) -> Result<OrderPage, ApiError> {
+pub(super) async fn page(ctx: &Context, asked: JobPageInquiry) -> Result<JobPage, ApiError> {
     page_of(ctx, &ctx.services.metadata.image(), asked.after.saturating_add(1)..=u32::MAX, &asked, PAGE_BYTES).await
 }
 
-/// The orders among `ids` that the client asks for and may know. It ends after it has passed about `bytes_max`.
+/// The jobs among `ids` that the client asks for and may know. It ends after it has passed about `bytes_max`.
 async fn page_of(
     ctx: &Context,
     image: &ClusterImage,
     ids: RangeInclusive<u32>,
-    asked: &OrderPageInquiry,
+    asked: &JobPageInquiry,
     bytes_max: usize,
-) -> Result<OrderPage, ApiError> {
+) -> Result<JobPage, ApiError> {
     let (archived, mut bytes, mut is_full) = (archived_up_to(image), 0, false);
-    let (mut orders, mut last_id) = (BTreeMap::new(), 0);
-    let mut visit = |facts: OrderFacts| {
+    let (mut jobs, mut last_id) = (BTreeMap::new(), 0);
+    let mut visit = |facts: JobDetails| {
         is_full = bytes > bytes_max;
         if is_full {
             return ControlFlow::Break(());
         }
         last_id = facts.id;
         bytes += 500 + 35 * facts.hashes.len() + 50 * facts.ends.len() + 200 * facts.nodes.len();
-        orders.extend(visible_facts(ctx, facts, asked).map(|facts| (last_id, facts)));
+        jobs.extend(visible_facts(ctx, facts, asked).map(|facts| (last_id, facts)));
         ControlFlow::Continue(())
     };
     visit_archive(&ctx.services, *ids.start()..=archived.min(*ids.end()), &mut visit).await?;
     let mut later = image.orders.iter().filter(|state| ids.contains(&state.order.id) && state.order.id > archived);
     let _ = later.try_for_each(|state| visit(facts_of(image, state)));
     let next = is_full.then_some(last_id);
-    // What the metadata has kept of an archived order stands in if the archive has lost it.
+    // What the metadata has kept of an archived job stands in if the archive has lost it.
     let last = next.unwrap_or(*ids.end()).min(archived);
     for state in image.orders.iter().filter(|state| (*ids.start()..=last).contains(&state.order.id)) {
-        if let Entry::Vacant(entry) = orders.entry(state.order.id)
+        if let Entry::Vacant(entry) = jobs.entry(state.order.id)
             && let Some(facts) = visible_facts(ctx, facts_of(image, state), asked)
         {
             entry.insert(facts);
         }
     }
-    Ok(OrderPage { cluster_id: image.cluster_id.to_string(), orders: orders.into_values().collect(), next })
+    Ok(JobPage { cluster_id: image.cluster_id.to_string(), orders: jobs.into_values().collect(), next })
 }
 
 /// `facts` without what the client has not asked for or may not know.
-fn visible_facts(ctx: &Context, mut facts: OrderFacts, asked: &OrderPageInquiry) -> Option<OrderFacts> {
+fn visible_facts(ctx: &Context, mut facts: JobDetails, asked: &JobPageInquiry) -> Option<JobDetails> {
     let may_know = match facts.topic_id.is_empty() {
         true => ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME),
         false => ctx.may(Operation::Describe, ResourceType::Topic, &facts.topic),

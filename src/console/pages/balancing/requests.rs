@@ -4,7 +4,7 @@ use std::num::NonZeroU16;
 
 use maud::{Markup, html};
 
-use super::plan::{self, MOVES_LISTED, may_order};
+use super::plan::{self, MOVES_LISTED, may_request};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::card;
 use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
@@ -29,8 +29,9 @@ pub(super) async fn preview_run(visit: Visit) -> PageOutcome {
         Err(failure) if failure.status == 400 => page.body(card("Replicas", choice)).failed(&failure).show(),
         planned => {
             let (report, effect) = (planned?, "The controller spreads replicas and leaders evenly across brokers.");
-            let order = order_card(&visit, &report, ("run", "factor"), effect);
-            page.body(html! { div.columns { (order) (card("Replicas", choice)) } (whole_plan(&visit, &report)) }).show()
+            let request = request_card(&visit, &report, ("run", "factor"), effect);
+            page.body(html! { div.columns { (request) (card("Replicas", choice)) } (whole_plan(&visit, &report)) })
+                .show()
         }
     }
 }
@@ -54,7 +55,7 @@ pub(super) async fn preview_drain(visit: Visit) -> PageOutcome {
     Leavers::to_drain(&[id], &report)?;
     let effect = "All leaders and replicas move off the broker. It receives no new replicas until the drain is \
                   cancelled.";
-    let body = html! { (order_card(&visit, &report, ("drain", "broker"), effect)) (whole_plan(&visit, &report)) };
+    let body = html! { (request_card(&visit, &report, ("drain", "broker"), effect)) (whole_plan(&visit, &report)) };
     ConsolePage::new(MenuEntry::BALANCING, format!("Drain broker {id}")).body(body).show()
 }
 
@@ -71,10 +72,10 @@ pub(super) async fn cancel_drain(visit: Visit) -> PageOutcome {
 }
 
 /// The button that starts the `work`, which is `run` or `drain`, with the `parameter` of the plan that is shown.
-fn order_card(visit: &Visit, report: &BalancingReport, (work, parameter): (&str, &str), effect: &str) -> Markup {
+fn request_card(visit: &Visit, report: &BalancingReport, (work, parameter): (&str, &str), effect: &str) -> Markup {
     let body = html! {
         p { (effect) " " (words::work_left(report)) "." }
-        @if may_order(visit) {
+        @if may_request(visit) {
             form.row method="post" action=(visit.link(&["balancing", work])) {
                 (hidden(parameter, visit.text(parameter)))
                 button.primary { "Start " (work) }

@@ -1,4 +1,4 @@
-//! The orders to the controller, which are settings of the cluster. Each change needs AlterConfigs on the cluster.
+//! The requests to the controller, which are settings of the cluster. Each change needs AlterConfigs on the cluster.
 
 use std::time::Duration;
 
@@ -18,31 +18,31 @@ const CLUSTER: &ConfigResource = &ConfigResource::BrokerDefaults;
 /// As long as a status waits for a node.
 const SETTINGS_TIMEOUT: Duration = Duration::from_secs(3);
 
-/// The orders that are in force.
+/// The requests that are in force.
 #[derive(Clone, Default, Debug, Serialize)]
-pub struct BalancingOrders {
+pub struct BalancingRequests {
     pub draining: Vec<i32>,
     pub is_running_once: bool,
 }
 
-impl BalancingOrders {
-    pub fn of_report(report: &BalancingReport) -> BalancingOrders {
+impl BalancingRequests {
+    pub fn of_report(report: &BalancingReport) -> BalancingRequests {
         let draining = report.brokers.iter().filter(|broker| broker.is_draining).map(|broker| broker.id).collect();
-        BalancingOrders { draining, is_running_once: report.is_running_once }
+        BalancingRequests { draining, is_running_once: report.is_running_once }
     }
 
     /// As one broker knows them, which costs the controller nothing. `None` if it does not tell this client at once.
-    pub async fn of_settings(client: &KafkaClient) -> Option<BalancingOrders> {
+    pub async fn of_settings(client: &KafkaClient) -> Option<BalancingRequests> {
         let client = client.with_retries(RetryPolicy::NEVER).with_request_timeout(SETTINGS_TIMEOUT);
         client.may_on_cluster(Operation::DescribeConfigs).await.ok()?.then_some(())?;
         let settings = client.describe_configs(CLUSTER).await.ok()??;
         let value = |key: &str| settings.iter().find(|it| it.effective.name == key)?.effective.value.as_deref();
         let draining = value(DRAIN_BROKERS).unwrap_or_default().split(',').filter_map(|id| id.trim().parse().ok());
         let is_running_once = value(BALANCE_ONCE).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"));
-        Some(BalancingOrders { draining: draining.collect(), is_running_once })
+        Some(BalancingRequests { draining: draining.collect(), is_running_once })
     }
 
-    /// `Broker 4 is draining`; `None` if there is no order.
+    /// `Broker 4 is draining`; `None` if there is no request.
     pub fn sentence(&self) -> Option<String> {
         match (self.draining.as_slice(), self.is_running_once) {
             ([], false) => None,
@@ -96,7 +96,7 @@ pub async fn cancel_drain(client: &KafkaClient, brokers: &[i32]) -> Result<(), B
     Ok(client.alter_list(CLUSTER, DRAIN_BROKERS, ListChange::Subtract, &id_list(brokers, ",")).await?)
 }
 
-/// Sets the throttle of all moves of the controller, those of later orders too.
+/// Sets the throttle of all moves of the controller, those of later requests too.
 pub async fn set_throttle(client: &KafkaClient, bytes_per_second: u64) -> Result<(), BalancingError> {
     Ok(client.alter_configs(CLUSTER, &[set(BALANCE_THROTTLE, bytes_per_second)], false).await?)
 }

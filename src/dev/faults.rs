@@ -1,14 +1,14 @@
-//! The JSON of the port of faults: the bodies of orders, and how a fault is shown.
+//! The JSON of the port of faults: the bodies of faults, and how a fault is shown.
 //!
-//! Invariant: a field that is unknown, or that means nothing for its order, is refused.
+//! Invariant: a field that is unknown, or that means nothing for its fault, is refused.
 
 use std::time::Duration;
 
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
-use crate::cluster::{DevCluster, OrderRefusal};
-use ottla_api::faults::{FaultEffect, OrderedFault, RequestFault};
+use crate::cluster::{DevCluster, FaultRejection};
+use ottla_api::faults::{FaultEffect, InjectedFault, RequestFault};
 use ottla_api::table::APIS;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, check_topic_name};
@@ -19,7 +19,7 @@ const LOGIN_APIS: [&str; 2] = ["SaslHandshake", "SaslAuthenticate"];
 /// The body of `error`, `delay` and `drop`.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct RequestOrder {
+pub(crate) struct RequestFaultSpec {
     api: String,
     /// A name or a number.
     error: Option<serde_json::Value>,
@@ -34,7 +34,7 @@ pub(crate) struct RequestOrder {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct LeaderOrder {
+pub(crate) struct LeaderFaultSpec {
     pub topic: String,
     pub partition: Option<PartitionIndex>,
     pub node: Option<i32>,
@@ -42,7 +42,7 @@ pub(crate) struct LeaderOrder {
 
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct StopOrder {
+pub(crate) struct StopFaultSpec {
     pub node: i32,
     pub abrupt: Option<bool>,
 }
@@ -50,7 +50,7 @@ pub(crate) struct StopOrder {
 /// For one node, or for all.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
-pub(crate) struct NodeOrder {
+pub(crate) struct NodeFaultSpec {
     pub node: Option<i32>,
 }
 
@@ -69,20 +69,20 @@ pub(crate) struct ShownFault {
 }
 
 /// An empty body is an object without fields.
-pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, OrderRefusal> {
+pub(crate) fn parse<T: DeserializeOwned>(body: &[u8]) -> Result<T, FaultRejection> {
     let body = if body.trim_ascii().is_empty() { b"{}" } else { body };
-    serde_json::from_slice(body).map_err(|wrong| OrderRefusal::Invalid(format!("invalid request body: {wrong}")))
+    serde_json::from_slice(body).map_err(|wrong| FaultRejection::Invalid(format!("invalid request body: {wrong}")))
 }
 
-impl RequestOrder {
+impl RequestFaultSpec {
     /// `kind` is the last part of its route.
-    pub(crate) fn fault(self, kind: &str, cluster: &DevCluster) -> Result<RequestFault, OrderRefusal> {
+    pub(crate) fn fault(self, kind: &str, cluster: &DevCluster) -> Result<RequestFault, FaultRejection> {
         let node = self.node.map(|id| cluster.node(id)).transpose()?;
         let checked = || match self.count {
             Some(0) => Err("count: expected 1 or more, or null for all requests until the faults are cleared".into()),
             _ => Ok((api_key(&self.api)?, self.effect(kind)?)),
         };
-        let (api_key, effect) = checked().map_err(OrderRefusal::Invalid)?;
+        let (api_key, effect) = checked().map_err(FaultRejection::Invalid)?;
         Ok(RequestFault { api_key, effect, node, client_id: self.client_id, left: self.count })
     }
 
@@ -102,8 +102,8 @@ impl RequestOrder {
     }
 }
 
-impl From<OrderedFault> for ShownFault {
-    fn from(OrderedFault { id, fault, hits }: OrderedFault) -> ShownFault {
+impl From<InjectedFault> for ShownFault {
+    fn from(InjectedFault { id, fault, hits }: InjectedFault) -> ShownFault {
         let RequestFault { api_key, effect, node, client_id, left } = fault;
         let (kind, error, ms, topic) = match effect {
             FaultEffect::Error { code, topic } => ("error", Some(code.name()), None, topic),

@@ -1,9 +1,9 @@
-//! The topic that holds completed orders after they have left the cluster metadata (decision 31).
+//! The topic that holds completed jobs after they have left the cluster metadata (decision 31).
 //!
-//! Each batch has one record, the JSON of one order's facts. Its timestamp is the order's id, and its key is
-//! unique, so compaction removes nothing. An order may be there twice; the first copies ascend.
+//! Each batch has one record, the JSON of one job's facts. Its timestamp is the job's id, and its key is
+//! unique, so compaction removes nothing. A job may be there twice; the first copies ascend.
 //!
-//! Invariant: an order leaves the metadata only after the in-sync replicas of the topic have stored it.
+//! Invariant: a job leaves the metadata only after the in-sync replicas of the topic have stored it.
 
 use std::net::Ipv4Addr;
 use std::ops::{ControlFlow, RangeInclusive};
@@ -12,24 +12,24 @@ use std::time::Duration;
 
 use crate::context::Services;
 use crate::in_process::in_process_client;
-use crate::order_facts::facts_of;
-use ottla_admin::orders::OrderFacts;
+use crate::job_details::facts_of;
+use ottla_admin::jobs::JobDetails;
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::ids::{ORDER_ARCHIVE_TOPIC as TOPIC, TopicId};
+use ottla_base::ids::{JOB_ARCHIVE_TOPIC as TOPIC, TopicId};
 use ottla_broker::principal::Principal;
 use ottla_client::{ClientError, KafkaClient, TopicPlan, Visible};
 use ottla_metadata::gate::features::TIER_INDEXES;
 use ottla_metadata::local_gate::check_features;
 use ottla_metadata::maintenance_broker;
-use ottla_metadata::{ClusterImage, OrderState, archive_orders, archived_up_to, erasure_of};
-use ottla_partitions::ArchivedOrders;
+use ottla_metadata::{ClusterImage, JobState, archive_jobs, archived_up_to, erasure_of};
+use ottla_partitions::ArchivedJobs;
 use ottla_records::{BatchBuilder, records};
 
 const CLIENT_ID: &str = "ottla-orders";
-/// Completed orders stay in the metadata until they are this many, or have this many hashes and ends together.
-const KEPT_ORDERS_MAX: usize = 100;
+/// Completed jobs stay in the metadata until they are this many, or have this many hashes and ends together.
+const KEPT_JOBS_MAX: usize = 100;
 const KEPT_ENTRIES_MAX: usize = 1 << 15;
-const ORDERS_PER_ROUND: usize = 256;
+const JOBS_PER_ROUND: usize = 256;
 const RETRY_PAUSE: Duration = Duration::from_secs(2);
 const SETTINGS: [(&str, &str); 6] = [
     ("cleanup.policy", "compact"),
@@ -45,9 +45,9 @@ pub(crate) fn own_client(services: &Arc<Services>) -> KafkaClient {
     in_process_client(services, Principal::of_service(CLIENT_ID), (Ipv4Addr::LOCALHOST, 0).into(), CLIENT_ID)
 }
 
-/// Archives orders while this is the active broker with the lowest id, and loads those that its logs lack.
-pub async fn keep_order_archive(services: Arc<Services>) {
-    let (mut images, needs) = (services.metadata.watch(), ArchivedOrders::of(&services.partitions));
+/// Archives jobs while this is the active broker with the lowest id, and loads those that its logs lack.
+pub async fn keep_job_archive(services: Arc<Services>) {
+    let (mut images, needs) = (services.metadata.watch(), ArchivedJobs::of(&services.partitions));
     loop {
         let image = images.borrow_and_update().clone();
         let outcome = Box::pin(round(&services, &image)).await;
@@ -58,7 +58,7 @@ pub async fn keep_order_archive(services: Arc<Services>) {
                 "cannot access the archive of completed jobs, retrying"
             );
         }
-        if outcome.is_err() || !ArchivedOrders::free_unneeded(&services.partitions) {
+        if outcome.is_err() || !ArchivedJobs::free_unneeded(&services.partitions) {
             services.env.sleep(RETRY_PAUSE).await;
             continue;
         }
@@ -72,35 +72,35 @@ pub async fn keep_order_archive(services: Arc<Services>) {
 
 async fn round(services: &Arc<Services>, image: &ClusterImage) -> Result<(), ApiError> {
     let mut loaded = Ok(());
-    for wanted in ArchivedOrders::of(&services.partitions).wanted() {
+    for wanted in ArchivedJobs::of(&services.partitions).wanted() {
         loaded = loaded.and(load(services, wanted).await);
     }
     let archiver = || maintenance_broker(&image.brokers);
-    let due = due_orders(image);
+    let due = due_jobs(image);
     match due.last() {
         Some(last)
             if archiver() == Some(services.node) && check_features(&services.metadata, [&TIER_INDEXES]).is_ok() =>
         {
             store(services, image, &due).await.map_err(api_error)?;
-            archive_orders(&services.metadata, last.order.id).await.and(loaded)
+            archive_jobs(&services.metadata, last.order.id).await.and(loaded)
         }
         _ => loaded,
     }
 }
 
-/// The completed orders to archive now.
-fn due_orders(image: &ClusterImage) -> Vec<&OrderState> {
+/// The completed jobs to archive now.
+fn due_jobs(image: &ClusterImage) -> Vec<&JobState> {
     let ids = archived_up_to(image).saturating_add(1)..=image.orders.latest();
     if ids.is_empty() {
         return Vec::new();
     }
     let later = image.orders.iter().filter(|state| ids.contains(&state.order.id));
-    let complete: Vec<_> = later.take_while(|state| state.completed_ms.is_some()).take(ORDERS_PER_ROUND).collect();
+    let complete: Vec<_> = later.take_while(|state| state.completed_ms.is_some()).take(JOBS_PER_ROUND).collect();
     let entries: usize = complete.iter().map(|state| state.order.hashes.len() + state.order.ends.len()).sum();
-    if complete.len() > KEPT_ORDERS_MAX || entries > KEPT_ENTRIES_MAX { complete } else { Vec::new() }
+    if complete.len() > KEPT_JOBS_MAX || entries > KEPT_ENTRIES_MAX { complete } else { Vec::new() }
 }
 
-async fn store(services: &Arc<Services>, image: &ClusterImage, orders: &[&OrderState]) -> Result<(), ClientError> {
+async fn store(services: &Arc<Services>, image: &ClusterImage, jobs: &[&JobState]) -> Result<(), ClientError> {
     let client = own_client(services);
     if image.topics.by_name(TOPIC).is_none() {
         let brokers = i16::try_from(image.brokers.len()).unwrap_or(i16::MAX);
@@ -112,7 +112,7 @@ async fn store(services: &Arc<Services>, image: &ClusterImage, orders: &[&OrderS
             _ => {}
         }
     }
-    for state in orders {
+    for state in jobs {
         let (id, facts) = (state.order.id, facts_of(image, state));
         let json = serde_json::to_vec(&facts).map_err(|error| ClientError::Invalid(error.to_string()))?;
         let (key, mut batch) = (format!("{id}-{:x}", services.env.random_u64()), BatchBuilder::new(id.into()));
@@ -123,29 +123,29 @@ async fn store(services: &Arc<Services>, image: &ClusterImage, orders: &[&OrderS
 }
 
 async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Result<(), ApiError> {
-    let (image, topic_id, mut orders) = (services.metadata.image(), topic.to_string(), Vec::new());
+    let (image, topic_id, mut jobs) = (services.metadata.image(), topic.to_string(), Vec::new());
     let ids = after.saturating_add(1)..=archived_up_to(&image);
-    let mut visit = |facts: OrderFacts| {
-        orders.extend(Some(facts).filter(|it| it.topic_id == topic_id).and_then(|it| erasure_of(&it)).map(Arc::new));
+    let mut visit = |facts: JobDetails| {
+        jobs.extend(Some(facts).filter(|it| it.topic_id == topic_id).and_then(|it| erasure_of(&it)).map(Arc::new));
         ControlFlow::Continue(())
     };
     visit_archive(services, ids, &mut visit).await?;
-    let newest = ottla_metadata::orders::newest_archived(&image.orders, topic);
-    if newest > after && !orders.iter().any(|order| order.id == newest) {
+    let newest = ottla_metadata::jobs::newest_archived(&image.orders, topic);
+    if newest > after && !jobs.iter().any(|job| job.id == newest) {
         let why = format!(
             "job {newest} is missing from the archive; replicas that have not applied it will not serve records"
         );
         return Err(ApiError::new(ErrorCode::KafkaStorageError, why));
     }
-    ArchivedOrders::provide(&services.partitions, (topic, after), orders);
+    ArchivedJobs::provide(&services.partitions, (topic, after), jobs);
     Ok(())
 }
 
-/// Hands `visit` the archived orders with these ids, in ascending order, each once.
+/// Hands `visit` the archived jobs with these ids, in ascending order, each once.
 pub(crate) async fn visit_archive(
     services: &Arc<Services>,
     ids: RangeInclusive<u32>,
-    visit: &mut (dyn FnMut(OrderFacts) -> ControlFlow<()> + Send),
+    visit: &mut (dyn FnMut(JobDetails) -> ControlFlow<()> + Send),
 ) -> Result<(), ApiError> {
     if ids.is_empty() || services.metadata.image().topics.by_name(TOPIC).is_none() {
         return Ok(());

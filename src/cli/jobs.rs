@@ -1,6 +1,6 @@
-//! What `ottla erase` and `ottla encryption` share: giving an order, the wait for it, and its receipt.
+//! What `ottla erase` and `ottla encryption` share: giving a job, the wait for it, and its receipt.
 //!
-//! Invariants: an order goes on whether or not the command waits. The exit code is 0 only if all was reached. With
+//! Invariants: a job goes on whether or not the command waits. The exit code is 0 only if all was reached. With
 //! `--json`, standard output has one line.
 
 use std::fs::OpenOptions;
@@ -18,23 +18,23 @@ use super::progress::ProgressLine;
 use super::streaming::warn;
 use super::{print_error, print_line};
 use ottla_admin::SilentNode;
-use ottla_admin::orders::{OrderAction, OrderFacts};
+use ottla_admin::jobs::{JobAction, JobDetails};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_tools::receipt::Receipt;
 
-/// The exit code of an order that has not reached everything.
+/// The exit code of a job that has not reached everything.
 const NOT_REACHED: u8 = 3;
 const POLL_PAUSE: Duration = Duration::from_millis(200);
 /// After so long a broker that hangs is left for the next.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(15);
-/// How long a broker may take to learn of an order that another one has taken.
+/// How long a broker may take to learn of a job that another one has taken.
 const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 
 // A doc comment would become the help of the command.
 #[derive(Args)]
-pub(super) struct OrderArgs {
+pub(super) struct JobArgs {
     /// The maximum time to wait for the job. If set, the command also waits for unavailable brokers [default: until the
     /// live brokers and tiered storage finish]
     #[arg(long, value_name = "SECONDS", global = true)]
@@ -56,17 +56,17 @@ pub(super) struct OrderArgs {
     pub client: ClientArgs,
 }
 
-impl OrderArgs {
+impl JobArgs {
     /// A client that outlasts its bootstrap broker.
     pub(super) async fn connect(&self, env: &Env) -> Result<KafkaClient, String> {
         Ok(self.client.connect(env).await?.with_request_timeout(REQUEST_TIMEOUT).rotating().await?)
     }
 
-    /// Gives an order, and ends with its receipt.
+    /// Gives a job, and ends with its receipt.
     pub(super) async fn give(
         &self,
         client: &KafkaClient,
-        action: OrderAction,
+        action: JobAction,
         topic: &str,
         keys: &[Vec<u8>],
     ) -> Result<Receipt, String> {
@@ -83,7 +83,7 @@ impl OrderArgs {
         self.follow(client, id).await
     }
 
-    /// Waits for an order, prints its receipt and stores it.
+    /// Waits for a job, prints its receipt and stores it.
     pub(super) async fn follow(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
         let receipt = self.wait(client, id).await?;
         if self.json {
@@ -91,7 +91,7 @@ impl OrderArgs {
         } else {
             print_line(&receipt);
         }
-        let OrderFacts { topic, keys, .. } = &receipt.order;
+        let JobDetails { topic, keys, .. } = &receipt.order;
         // The name comes from the cluster, and must not lead into another folder.
         let default = || (*keys > 0).then(|| format!("erasure-{}-{id}.json", topic.replace('/', "_")).into());
         if let Some(file) = self.receipt.clone().or_else(default) {
@@ -115,7 +115,7 @@ impl OrderArgs {
         loop {
             let answer = client.orders(Some(id)).await;
             let is_late = self.timeout.is_some_and(|limit| env.now() >= began + Duration::from_secs(limit.into()));
-            match answer.map(|mut list| list.orders.pop().map(|order| Receipt::new(list.cluster_id, order))) {
+            match answer.map(|mut list| list.orders.pop().map(|job| Receipt::new(list.cluster_id, job))) {
                 Ok(Some(receipt)) if self.is_over(&receipt.order) => return Ok(receipt),
                 Ok(Some(receipt)) => {
                     let (done, left) = (receipt.reached.len(), receipt.not_reached.len());
@@ -136,9 +136,9 @@ impl OrderArgs {
         }
     }
 
-    fn is_over(&self, order: &OrderFacts) -> bool {
-        let are_away = !order.awaited.is_empty() && order.awaited.iter().all(|(_, is_away)| *is_away);
-        order.completed_ms.is_some() || (self.timeout.is_none() && are_away && !order.awaits_tier)
+    fn is_over(&self, job: &JobDetails) -> bool {
+        let are_away = !job.awaited.is_empty() && job.awaited.iter().all(|(_, is_away)| *is_away);
+        job.completed_ms.is_some() || (self.timeout.is_none() && are_away && !job.awaits_tier)
     }
 }
 

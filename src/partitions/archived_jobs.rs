@@ -1,4 +1,4 @@
-//! Orders from the archive topic, for logs that were away or restored while those were carried out (decision 31).
+//! Jobs from the archive topic, for logs that were away or restored while those were carried out (decision 31).
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -7,22 +7,22 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 
 use ottla_base::ids::TopicId;
-use ottla_metadata::Order;
+use ottla_metadata::Job;
 
-/// All archived erasures of a topic after this order.
-pub(crate) type LoadedOrders = (u32, Vec<Arc<Order>>);
+/// All archived erasures of a topic after this job.
+pub(crate) type LoadedJobs = (u32, Vec<Arc<Job>>);
 
 /// What the logs of this broker need from the archive.
 #[derive(Default)]
-pub struct ArchivedOrders {
-    /// By topic, the newest order that all its logs have carried out.
+pub struct ArchivedJobs {
+    /// By topic, the newest job that all its logs have carried out.
     pub(crate) wanted: Mutex<BTreeMap<TopicId, u32>>,
     asked: Notify,
-    pub(crate) loaded: Mutex<BTreeMap<TopicId, LoadedOrders>>,
+    pub(crate) loaded: Mutex<BTreeMap<TopicId, LoadedJobs>>,
 }
 
-impl ArchivedOrders {
-    /// The topics with logs that wait, each with the order after which they lack all.
+impl ArchivedJobs {
+    /// The topics with logs that wait, each with the job after which they lack all.
     pub fn wanted(&self) -> BTreeMap<TopicId, u32> {
         self.wanted.lock().clone()
     }
@@ -40,9 +40,9 @@ impl ArchivedOrders {
         self.asked.notify_one();
     }
 
-    /// The loaded orders of a topic, unless one after the order `reached` is missing among them.
-    pub(crate) fn loaded(&self, topic: TopicId, reached: u32) -> Vec<Arc<Order>> {
+    /// The loaded jobs of a topic, unless one after the job `reached` is missing among them.
+    pub(crate) fn loaded(&self, topic: TopicId, reached: u32) -> Vec<Arc<Job>> {
         let loaded = self.loaded.lock();
-        loaded.get(&topic).filter(|(after, _)| *after <= reached).map(|(_, orders)| orders.clone()).unwrap_or_default()
+        loaded.get(&topic).filter(|(after, _)| *after <= reached).map(|(_, jobs)| jobs.clone()).unwrap_or_default()
     }
 }

@@ -1,4 +1,4 @@
-//! An order of a user, checked against the source where it needs that, as a change for the controller.
+//! A command of a user, checked against the source where it needs that, as a change for the controller.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -7,7 +7,7 @@ use crate::link::{MirrorLink, MirrorParts};
 use crate::settings::MirrorSettings;
 use crate::source::SourceView;
 use crate::syncing::note_older_denials;
-use ottla_admin::mirrors::{FailbackPhase, MirrorAction, MirrorOrder, MirrorSource, MirrorState, TopicPatterns};
+use ottla_admin::mirrors::{FailbackPhase, MirrorAction, MirrorCommand, MirrorSource, MirrorState, TopicPatterns};
 use ottla_admin::standby::{TakenTopic, Takeover, TakeoverInquiry};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, check_topic_name};
@@ -15,21 +15,21 @@ use ottla_client::Destination;
 use ottla_client::migration::NameChoice;
 use ottla_metadata::{MirrorChange, MirrorDefinition, MirrorEdit, MirroredTopic, edit_mirror};
 
-/// Shorter than the timeout of the client that gives the order.
+/// Shorter than the timeout of the client that gives the command.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
 const DENIALS_TIMEOUT: Duration = Duration::from_secs(5);
 
-/// Returns the topics that the order concerns.
+/// Returns the topics that the command concerns.
 pub async fn carry_out(
     parts: &Arc<MirrorParts>,
-    MirrorOrder { mirror, action }: MirrorOrder,
+    MirrorCommand { mirror, action }: MirrorCommand,
 ) -> Result<Vec<String>, ApiError> {
     if check_topic_name(&mirror).is_err() {
         return Err(invalid(format!(
             "invalid mirror name {mirror:?}: expected 1 to 249 letters, digits, '.', '_' or '-'"
         )));
     }
-    let order = |topics: TopicPatterns, state, is_forced| {
+    let command = |topics: TopicPatterns, state, is_forced| {
         Ok::<_, ApiError>(MirrorChange::Order { topics: chosen(parts, &mirror, &topics)?, state, is_forced })
     };
     let (change, matching) = match action {
@@ -50,9 +50,9 @@ pub async fn carry_out(
             let edit = MirrorEdit::Advance(topics.clone(), FailbackPhase::Saving, FailbackPhase::Resetting);
             return edit_mirror(&parts.metadata, &mirror, edit).await.map(|()| topics);
         }
-        MirrorAction::Stop { topics, force } => (order(topics, MirrorState::Stopping, force)?, None),
-        MirrorAction::Pause(topics) => (order(topics, MirrorState::Paused, false)?, None),
-        MirrorAction::Resume(topics) => (order(topics, MirrorState::Mirroring, false)?, None),
+        MirrorAction::Stop { topics, force } => (command(topics, MirrorState::Stopping, force)?, None),
+        MirrorAction::Pause(topics) => (command(topics, MirrorState::Paused, false)?, None),
+        MirrorAction::Resume(topics) => (command(topics, MirrorState::Mirroring, false)?, None),
         MirrorAction::Recover(topics) => (MirrorChange::Recover(chosen(parts, &mirror, &topics)?), None),
         MirrorAction::Delete => (MirrorChange::Delete, None),
     };
