@@ -51,6 +51,9 @@ pub struct BalancingReport {
     pub throttle_bytes_per_second: u64,
     /// Why no move starts for now, as a sentence without a full stop. It ends by itself.
     pub resting: Option<String>,
+    /// The reason in `resting` is that the feature gate does not allow balancing yet.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub is_gated: bool,
     /// By id: those that are registered, and those that have replicas.
     pub brokers: Vec<BrokerBalance>,
     /// The controller's own reassignments.

@@ -20,7 +20,6 @@ use ottla_admin::balancing::{
 use ottla_base::env::Env;
 use ottla_base::phrases::{byte_size, counted, grouped, printable};
 use ottla_client::KafkaClient;
-use ottla_metadata::gate::features::REJECTION;
 use ottla_tools::balancing::{self, words};
 
 /// The planned moves that are printed without `--all-moves`.
@@ -189,5 +188,5 @@ fn move_row(moved: &PartitionMove, state: String) -> Vec<String> {
 
 /// Fails a dry run whose real run the feature gate would reject.
 pub(super) fn check_gate(plan: &BalancingReport) -> Result<(), String> {
-    plan.resting.clone().filter(|why| why.starts_with(REJECTION)).map_or(Ok(()), Err)
+    plan.resting.clone().filter(|_| plan.is_gated).map_or(Ok(()), Err)
 }

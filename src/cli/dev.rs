@@ -84,9 +84,6 @@ impl DevArgs {
             match Box::pin(ottla_dev::run(&env, options, ready, end)).await {
                 Ok(()) => ExitCode::SUCCESS,
                 Err(DevFailure::Usage(why)) => refuse(&why, 2),
-                Err(DevFailure::Failed(why)) if why.contains("Address already in use") && !free_ports => {
-                    refuse(&format!("{why}. Use --free-ports to pick unused ports"), 1)
-                }
                 Err(DevFailure::Failed(why)) => refuse(&why, 1),
             }
         })

@@ -93,6 +93,7 @@ impl Redrive {
 
     fn plan(&self, bootstrap: Vec<Address>) -> RedrivePlan {
         RedrivePlan {
+            is_from_console: false,
             bootstrap,
             memory: self.memory.clone().unwrap_or_else(|| format!("redrive-{}", self.topic)),
             topic: self.topic.clone(),

@@ -73,17 +73,28 @@ pub async fn run(
 ) -> Result<(), DevFailure> {
     let directory = ThrowawayDir::create(env, &std::env::temp_dir()).map_err(DevFailure::Failed)?;
     let plan = DevPlan::of(env, options, directory.path())?;
+    let advice =
+        if is_any_in_use(env, &plan.default_ports).await { ". Use --free-ports to pick unused ports" } else { "" };
     let cluster = Arc::new(DevCluster::new(env, &plan));
     let outcome = tokio::select! {
         biased;
         () = end => Ok(()),
         why = cluster.failed() => Err(why),
-        Err(why) = start(env, &plan, &cluster, ready) => Err(why),
+        Err(why) = start(env, &plan, &cluster, ready) => Err(why + advice),
     };
-    // An order that is being carried out holds the nodes.
+    // A fault that is being injected holds the nodes.
     env.abort_all();
     cluster.end().await;
     outcome.and(directory.remove()).map_err(DevFailure::Failed)
+}
+
+async fn is_any_in_use(env: &Env, ports: &[u16]) -> bool {
+    for port in ports {
+        if env.net().bind(HOST, *port).await.is_err_and(|error| error.kind() == std::io::ErrorKind::AddrInUse) {
+            return true;
+        }
+    }
+    false
 }
 
 async fn start(

@@ -110,6 +110,8 @@ pub(crate) struct DevPlan {
     pub configs: Vec<Config>,
     pub topics: Vec<TopicWish>,
     pub faults_port: u16,
+    /// The ports that `--free-ports` would replace.
+    pub default_ports: Vec<u16>,
     /// Held to the end, so that a stopped node gets its ports back.
     _reserved: Vec<ReservedPort>,
 }
@@ -151,7 +153,17 @@ impl DevPlan {
             nodes,
         };
         let (cluster_id, topics) = (env.random_uuid().to_string(), options.topics);
-        Ok(DevPlan { addresses, cluster_id, configs, topics, faults_port: ports.faults, _reserved: ports.reserved })
+        let all_ports = ports.clients.iter().chain(&ports.services).chain([&ports.faults]);
+        let default_ports = all_ports.copied().filter(|_| !options.free_ports).collect();
+        Ok(DevPlan {
+            addresses,
+            cluster_id,
+            configs,
+            topics,
+            faults_port: ports.faults,
+            default_ports,
+            _reserved: ports.reserved,
+        })
     }
 }
 

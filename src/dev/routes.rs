@@ -62,14 +62,14 @@ async fn carry_out(cluster: &DevCluster, action: &str, body: &[u8]) -> Result<Op
     let mut nodes = cluster.nodes().await;
     match action {
         "move-leader" => {
-            let action: LeaderFaultSpec = parse(body)?;
-            let leader = nodes.move_leader(&action.topic, action.partition.unwrap_or(0), node(action.node)?).await?;
+            let spec: LeaderFaultSpec = parse(body)?;
+            let leader = nodes.move_leader(&spec.topic, spec.partition.unwrap_or(0), node(spec.node)?).await?;
             return Ok(Some(json!({ "leader": leader.0 })));
         }
         "stop-node" => {
-            let action: StopFaultSpec = parse(body)?;
-            let ending = if action.abrupt == Some(true) { NodeEnding::Abrupt } else { NodeEnding::Controlled };
-            nodes.stop(cluster.node(action.node)?, ending).await?;
+            let spec: StopFaultSpec = parse(body)?;
+            let ending = if spec.abrupt == Some(true) { NodeEnding::Abrupt } else { NodeEnding::Controlled };
+            nodes.stop(cluster.node(spec.node)?, ending).await?;
         }
         "start-node" => nodes.start(node(parse::<NodeFaultSpec>(body)?.node)?).await?,
         "fill-disk" => nodes.fill_disks(node(parse::<NodeFaultSpec>(body)?.node)?, true),

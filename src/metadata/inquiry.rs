@@ -23,9 +23,6 @@ use ottla_peer::{Address, Peer};
 /// The first version with the ids of directories.
 const VERSION: i16 = 2;
 
-/// What TLS and SASL say when one side does not accept the other. A node that is down says none of it.
-const REFUSALS: [&str; 4] = ["peer certificate", "fatal alert", "corrupt message", "login failed"];
-
 /// Asks controllers about the quorum.
 pub struct QuorumInquiry {
     metadata: Metadata,
@@ -81,7 +78,7 @@ impl QuorumInquiry {
                 Err(Unreached::Refused(format!("{}: {why}", peer.address())))
             }
             Ok(answer) => Ok(state(&answer)),
-            Err(why) if REFUSALS.iter().any(|words| why.contains(words)) => Err(Unreached::Refused(why)),
+            Err(why) if ottla_peer::was_rejected(&peer) => Err(Unreached::Refused(why)),
             Err(why) => Err(Unreached::Silent(why)),
         }
     }

@@ -96,7 +96,7 @@ impl Metadata {
             Ok(PrivateAnswer::Report(report)) => {
                 let waiting = gated.filter(|_| report.partitions_left > 0);
                 let waiting = waiting.map(|why| why.message.trim_end_matches('.').to_owned());
-                Ok(BalancingReport { resting: waiting.or(report.resting), ..*report })
+                Ok(BalancingReport { is_gated: waiting.is_some(), resting: waiting.or(report.resting), ..*report })
             }
             Ok(_) => Err(other_release()),
             Err(why) => Err(gated.filter(|_| why.code == ErrorCode::UnsupportedVersion).unwrap_or(why)),

@@ -26,6 +26,7 @@ use std::collections::VecDeque;
 use std::fmt;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
@@ -121,15 +122,17 @@ impl Connector {
     pub fn peer(&self, address: Address, client_id: &str) -> Peer {
         let (calls, queue) = mpsc::channel(IN_FLIGHT_MAX);
         let address = Arc::new(address);
+        let was_rejected = Arc::new(AtomicBool::new(false));
         let link = PeerConnection {
             connector: self.clone(),
             address: address.clone(),
             client_id: client_id.into(),
             queue,
             next_id: 0,
+            was_rejected: was_rejected.clone(),
         };
         self.env.spawn(link.run());
-        Peer { env: self.env.clone(), address, calls }
+        Peer { env: self.env.clone(), address, calls, was_rejected }
     }
 
     /// Time, randomness and tasks of the process that connects.
@@ -165,6 +168,12 @@ pub struct Peer {
     env: Env,
     address: Arc<Address>,
     calls: mpsc::Sender<QueuedRequest>,
+    was_rejected: Arc<AtomicBool>,
+}
+
+/// True if the last connection failed because one side did not accept the other's certificate or credentials.
+pub fn was_rejected(peer: &Peer) -> bool {
+    peer.was_rejected.load(Ordering::Relaxed)
 }
 
 /// A request in the queue of a connection.
@@ -273,6 +282,7 @@ struct PeerConnection {
     client_id: Arc<str>,
     queue: mpsc::Receiver<QueuedRequest>,
     next_id: i32,
+    was_rejected: Arc<AtomicBool>,
 }
 
 /// A request that was sent and has no response yet.
@@ -308,11 +318,19 @@ impl PeerConnection {
     }
 
     async fn connect(&self, deadline: Instant) -> Result<OpenedConnection, String> {
+        self.was_rejected.store(false, Ordering::Relaxed);
         let timeout = deadline.saturating_duration_since(self.connector.env.now());
         match self.connector.env.timeout(timeout, self.connector.open_for(&self.address)).await {
             None => Err("connection setup timed out".into()),
-            Some(connected) => connected.map_err(|failure| failure.to_string()),
+            Some(connected) => connected.map_err(|failure| self.note(&failure)),
         }
+    }
+
+    /// Records whether TLS or SASL caused `failure`, and returns its text.
+    fn note(&self, failure: &io::Error) -> String {
+        let is_rejection = matches!(failure.kind(), io::ErrorKind::InvalidData | io::ErrorKind::PermissionDenied);
+        self.was_rejected.store(is_rejection && failure.raw_os_error().is_none(), Ordering::Relaxed);
+        failure.to_string()
     }
 
     /// Fails `first` and all requests that wait for the same connection.
@@ -360,11 +378,11 @@ impl PeerConnection {
                             return Some(why);
                         }
                     }
-                    Err(failure) => return Some(failure.to_string()),
+                    Err(failure) => return Some(self.note(&failure)),
                 },
                 written = write(&mut writer, &mut outgoing), if !flushed || outgoing.has_remaining() => match written {
                     Ok(done) => flushed = done,
-                    Err(failure) => return Some(failure.to_string()),
+                    Err(failure) => return Some(self.note(&failure)),
                 },
                 () = env.sleep_until(deadline.unwrap_or_else(|| env.now())), if deadline.is_some() => {
                     return Some("request timed out".into());
@@ -429,7 +447,7 @@ fn receive(incoming: &mut FrameBuffer, in_flight: &mut VecDeque<InFlight>) -> Re
 
 #[cfg(test)]
 mod tests {
-    use std::sync::atomic::{AtomicUsize, Ordering};
+    use std::sync::atomic::AtomicUsize;
 
     use kafka_protocol::messages::{ApiVersionsRequest, ApiVersionsResponse, BrokerHeartbeatRequest};
     use kafka_protocol::protocol::Encodable;

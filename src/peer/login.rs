@@ -142,7 +142,7 @@ impl LoginConnection<'_> {
             let growth = incoming.growth();
             let read = self.stream.read_buf(&mut incoming.room(growth)).await?;
             if read == 0 {
-                return Err(io::Error::new(io::ErrorKind::UnexpectedEof, "SASL login failed: connection closed"));
+                return Err(refused("connection closed"));
             }
             incoming.arrived(read, growth);
         }

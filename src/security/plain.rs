@@ -29,7 +29,7 @@ pub fn authenticate(users: &BTreeMap<String, Secret>, message: &[u8]) -> Result<
     if !(same_secret(password.as_bytes(), expected) | same_secret(password.as_bytes(), of_java.as_bytes()))
         || known.is_none()
     {
-        return failed("Invalid username or password");
+        return failed(super::sasl::WRONG_CREDENTIALS);
     }
     if !acts_as.is_empty() && acts_as != user {
         return failed("Client requested an authorization id that is different from username");

@@ -9,6 +9,11 @@ use super::plain;
 use super::scram::{ScramCredential, ScramMechanism, ScramServer, ScramStep, ScramUser};
 use super::{Secret, scram};
 
+/// The reason for rejecting a wrong password or an unknown user, in the words of Kafka's PLAIN server.
+pub const WRONG_CREDENTIALS: &str = "Invalid username or password";
+/// The same for SCRAM.
+pub const WRONG_SCRAM_CREDENTIALS: &str = "wrong password, unknown user, or expired delegation token";
+
 /// A SASL mechanism.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SaslMechanism {

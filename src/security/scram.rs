@@ -215,7 +215,10 @@ impl ScramServer {
     ) -> Result<ScramStep, ScramRefusal> {
         let malformed = ScramRefusal("malformed client-first message");
         // `n,` says that the client binds no channel; then comes the name it wants to act as, if any.
-        let rest = text.strip_prefix("n,").ok_or(ScramRefusal("channel binding is not supported"))?;
+        if text.starts_with("p=") || text.starts_with("y,") {
+            return Err(ScramRefusal("channel binding is not supported"));
+        }
+        let rest = text.strip_prefix("n,").ok_or(malformed)?;
         let (acts_as, bare) = rest.split_once(',').ok_or(malformed)?;
         let mut fields = bare.split(',');
         let name_of_user = fields.next().and_then(|field| field.strip_prefix("n=")).and_then(name).ok_or(malformed)?;
@@ -265,7 +268,7 @@ impl ScramServer {
         }
         let client_key: Vec<u8> = proof.iter().zip(&signature).map(|(proof, signature)| proof ^ signature).collect();
         if !same_secret(&self.mechanism.hash(&client_key), &stored_key.0) {
-            return Err(ScramRefusal("wrong password, unknown user, or expired delegation token"));
+            return Err(ScramRefusal(super::sasl::WRONG_SCRAM_CREDENTIALS));
         }
         let answer = format!("v={}", BASE64.encode(self.mechanism.sign(&server_key.0, signed.as_bytes())));
         Ok(ScramStep::Done { user: sent.user.clone(), answer: answer.into_bytes() })

@@ -21,7 +21,9 @@ impl TierError {
         match error {
             BucketError::NotFound => TierError::Missing(name.to_owned()),
             BucketError::Exists => TierError::Unavailable(format!("{name} already exists")),
-            BucketError::Failed(why) => TierError::Unavailable(why),
+            BucketError::Failed(why) | BucketError::Transient(why) | BucketError::TimedOut(why) => {
+                TierError::Unavailable(why)
+            }
         }
     }
 }

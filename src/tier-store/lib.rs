@@ -40,7 +40,7 @@ use objects::ObjectShelf;
 use ottla_base::env::Env;
 use ottla_config::Config;
 use settings::{BucketPlace, Cloud};
-use shelf::{Shelf, TIMED_OUT, TIMEOUT, failed, is_path, time_for, within};
+use shelf::{Shelf, TIMEOUT, failed, is_path, time_for, within};
 
 pub use iam_login::with_iam_login;
 pub use object_store;
@@ -244,8 +244,11 @@ impl Bucket {
 
     /// Returns true, after a pause, if a request that has now failed so many times in a row should be repeated.
     async fn pause_for_retry(&self, outcome: &Result<(), BucketError>, failures: u32, repeats_timeouts: bool) -> bool {
-        let Err(BucketError::Failed(why)) = outcome else { return false };
-        let is_transient = self.shared.shelf.is_transient(why) && (repeats_timeouts || !why.starts_with(TIMED_OUT));
+        let is_transient = match outcome {
+            Err(BucketError::Transient(_)) => true,
+            Err(BucketError::TimedOut(_)) => repeats_timeouts,
+            _ => false,
+        };
         if !is_transient || failures >= ATTEMPTS_MAX {
             return false;
         }
@@ -258,9 +261,11 @@ impl Bucket {
     /// Counts a failure, and says in it what was tried.
     fn explained<T>(&self, verb: &str, path: &str, outcome: Result<T, BucketError>) -> Result<T, BucketError> {
         outcome.map_err(|error| {
-            let BucketError::Failed(why) = error else { return error };
+            if matches!(error, BucketError::NotFound | BucketError::Exists) {
+                return error;
+            }
             self.shared.failed.fetch_add(1, Ordering::Relaxed);
-            failed(format!("cannot {verb} {}/{path}: {why}", self.shared.place))
+            failed(format!("cannot {verb} {}/{path}: {error}", self.shared.place))
         })
     }
 

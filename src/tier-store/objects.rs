@@ -64,7 +64,7 @@ impl Shelf for ObjectShelf {
             }
             match bytes.len() {
                 sent if sent == length => Ok(bytes.freeze()),
-                sent => Err(failed(format!("the response has {sent} bytes, expected {length}"))),
+                sent => Err(BucketError::Transient(format!("the response has {sent} bytes, expected {length}"))),
             }
         };
         within(&self.env, time_for(length as u64), body).await
@@ -97,12 +97,6 @@ impl Shelf for ObjectShelf {
     async fn has_versions(&self, path: &str) -> Result<bool, BucketError> {
         let answer = self.store.get(&Path::parse(path).map_err(failed)?).await.map_err(|it| missing_or_failed(&it))?;
         Ok(self.shows_versions && answer.meta.version.is_some_and(|version| version != "null"))
-    }
-
-    /// Of the statuses 4xx, only a timeout, a conflict and throttling are.
-    fn is_transient(&self, why: &str) -> bool {
-        let status = why.split(STATUS).skip(1).find_map(|rest| rest.strip_prefix(' ')?.get(..3)?.parse::<u16>().ok());
-        status.is_none_or(|status| matches!(status, 408 | 409 | 429 | 500..) || why.contains("RequestTimeout"))
     }
 
     async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
@@ -143,5 +137,13 @@ fn explained(error: &Error) -> BucketError {
         () if has(&["401 ", "403 ", "ExpiredToken"]) => "; check ottla.tier.credentials and their permissions",
         () => "",
     };
-    failed(format!("{}{advice}", said.trim_end_matches([' ', ':', '.'])))
+    let why = format!("{}{advice}", said.trim_end_matches([' ', ':', '.']));
+    if is_transient(&said) { BucketError::Transient(why) } else { BucketError::Failed(why) }
+}
+
+/// Of the statuses 4xx, only a timeout, a conflict and throttling are transient. `object_store` exposes the status and
+/// the store's error code only as text.
+fn is_transient(said: &str) -> bool {
+    let status = said.split(STATUS).skip(1).find_map(|rest| rest.strip_prefix(' ')?.get(..3)?.parse::<u16>().ok());
+    status.is_none_or(|status| matches!(status, 408 | 409 | 429 | 500..) || said.contains("RequestTimeout"))
 }

@@ -12,8 +12,6 @@ use ottla_base::env::Env;
 
 /// The time for a request without data.
 pub(crate) const TIMEOUT: Duration = Duration::from_secs(15);
-/// How the failure of a request begins that has reached its deadline.
-pub(crate) const TIMED_OUT: &str = "no response within";
 /// The slowest transfer that is waited for.
 const BYTES_PER_SECOND_MIN: u64 = 512 << 10;
 /// The largest object, or part of one, that is read.
@@ -28,6 +26,10 @@ pub enum BucketError {
     Exists,
     /// Anything else. A write may still take effect, also later.
     Failed(String),
+    /// A failure that a retry may overcome. Once the retries are used up, it becomes `Failed`.
+    Transient(String),
+    /// A request that has reached its deadline. It becomes `Failed`, too.
+    TimedOut(String),
 }
 
 /// One line of a listing.
@@ -53,11 +55,6 @@ pub(crate) trait Shelf: Send + Sync {
     async fn has_versions(&self, _path: &str) -> Result<bool, BucketError> {
         Ok(false)
     }
-
-    /// True if a request that failed for this reason may succeed at once.
-    fn is_transient(&self, _why: &str) -> bool {
-        false
-    }
 }
 
 pub(crate) type ObjectVisitor<'a> = dyn FnMut(StoredObject) + Send + 'a;
@@ -67,7 +64,7 @@ impl fmt::Display for BucketError {
         f.write_str(match self {
             BucketError::NotFound => "the object does not exist in the bucket",
             BucketError::Exists => "the object already exists in the bucket",
-            BucketError::Failed(why) => why,
+            BucketError::Failed(why) | BucketError::Transient(why) | BucketError::TimedOut(why) => why,
         })
     }
 }
@@ -92,7 +89,8 @@ pub(crate) async fn within<T>(
     time: Duration,
     request: impl Future<Output = Result<T, BucketError>>,
 ) -> Result<T, BucketError> {
-    env.timeout(time, request).await.unwrap_or_else(|| Err(failed(format!("{TIMED_OUT} {} s", time.as_secs()))))
+    let timed_out = || Err(BucketError::TimedOut(format!("no response within {} s", time.as_secs())));
+    env.timeout(time, request).await.unwrap_or_else(timed_out)
 }
 
 /// The bytes to read of an object of `size` bytes.

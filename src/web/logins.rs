@@ -22,7 +22,7 @@ use ottla_config::ClientCertificates;
 use ottla_security::Secret;
 use ottla_security::bearer::TokenRules;
 use ottla_security::listeners::EnabledMechanism;
-use ottla_security::sasl::SaslMechanism;
+use ottla_security::sasl::{SaslMechanism, WRONG_CREDENTIALS};
 use ottla_security::scram::{PasswordClaim, ScramCredential, ScramMechanism};
 use ottla_security::tls::TlsServer;
 
@@ -304,7 +304,7 @@ impl WebLogins {
         // An unknown name may be a password that was typed into the wrong field.
         let who =
             || if has_user(&self.services, offered, user) { format!("{user:?}") } else { "an unknown user".into() };
-        let basis = basis.ok_or_else(|| format!("invalid user name or password for {}", who()))?;
+        let basis = basis.ok_or_else(|| format!("{WRONG_CREDENTIALS} for {}", who()))?;
         Ok(ProvenLogin { principal: Principal::user(user), basis })
     }
 

@@ -25,12 +25,9 @@ use ottla_broker::facts::remedies::{NAME_BYTES_MAX, clipped, flag};
 use ottla_broker::quotas::Resource;
 use ottla_security::acl::ResourceType;
 use ottla_security::listeners::EnabledMechanism;
-use ottla_security::sasl::SaslMechanism;
+use ottla_security::sasl::{SaslMechanism, WRONG_CREDENTIALS, WRONG_SCRAM_CREDENTIALS};
 use ottla_wire::header::{self, RequestHead};
 use ottla_wire::reply::{Body, Response, ResponseTo};
-
-/// How PLAIN, SCRAM and the HTTP services say that name and password do not fit. They do not tell a client which.
-const MISMATCHES: [&str; 3] = ["Invalid username or password", "wrong password", "invalid user name or password"];
 
 impl Connection {
     /// Keeps the refusal of a frame that announces `size` bytes, where `bytes_max` are allowed.
@@ -93,7 +90,7 @@ impl Services {
 
     /// Keeps a failed login. `user` must exist: an unknown name may be a password in the wrong field.
     pub(crate) fn note_failed_login(&self, key: RefusalKey<'_>, user: Option<&str>, why: &str) {
-        let is_mismatch = MISMATCHES.iter().any(|words| why.contains(words));
+        let is_mismatch = [WRONG_CREDENTIALS, WRONG_SCRAM_CREDENTIALS].iter().any(|words| why.contains(words));
         let explain = || match user {
             Some(user) if is_mismatch => format!("Authentication failed for user {user}: wrong password"),
             None if is_mismatch => {

@@ -186,8 +186,10 @@ impl<'a, T> Listing<'a, T> {
     }
 
     fn filter_form(&self, first_page: &Link, filter: &str) -> Markup {
-        let (name, label) =
-            (self.parameter("q"), format!("Filter {}", self.title.to_lowercase().replace("acls", "ACLs")));
+        let name = self.parameter("q");
+        // An acronym keeps its capitals.
+        let is_acronym = self.title.chars().nth(1).is_some_and(char::is_uppercase);
+        let label = format!("Filter {}", if is_acronym { self.title.to_string() } else { self.title.to_lowercase() });
         html! {
             form.search role="search" aria-label=(self.title) {
                 @for (other, value) in first_page.parameters() { @if *other != name { (hidden(other, value)) } }

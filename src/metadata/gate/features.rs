@@ -15,9 +15,6 @@ use ottla_security::roles::is_collective;
 pub(crate) const ENCRYPT: &str = "ottla.encrypt";
 pub(crate) const TIERED: &str = "remote.storage.enable";
 
-/// How the message begins with which the gate rejects a feature.
-pub const REJECTION: &str = "Cannot use";
-
 /// A feature that an older node would crash on, or would silently ignore.
 #[derive(Debug)]
 pub struct GatedFeature {
@@ -161,7 +158,7 @@ impl GatedFeature {
     /// Rejects the feature, naming the nodes, unless all of them support it. `is_used` is [`GatedFeature::is_used`].
     pub fn check(&self, nodes: &NodeLevels, is_used: impl FnOnce() -> bool) -> Result<(), ApiError> {
         nodes.check(self.level, is_used).map_err(|why| {
-            let message = format!("{REJECTION} {}: it requires {OTTLA_VERSION} {}, and {why}", self.name, self.level);
+            let message = format!("Cannot use {}: it requires {OTTLA_VERSION} {}, and {why}", self.name, self.level);
             ApiError::new(ErrorCode::InvalidRequest, message)
         })
     }

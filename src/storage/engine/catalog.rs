@@ -18,7 +18,7 @@ use super::batch_rows::{BatchId, id_in, log_of_id};
 use super::blocks::SealedBlock;
 use super::rows::{RowView, visit_decoded};
 use super::value_format::{FileNumber, SEALED};
-use super::write::{Op, StorageFailure};
+use super::write::{CORRUPT, Op, StorageFailure};
 use crate::keys::{Family, Key};
 use ottla_base::ids::WallMillis;
 
@@ -123,7 +123,7 @@ fn key(tag: u8, file: FileNumber) -> Key {
 }
 
 fn malformed(what: &str, file: FileNumber) -> StorageFailure {
-    StorageFailure(format!("the {what} of file {} is missing or malformed", file & !SEALED))
+    StorageFailure(format!("{CORRUPT} the {what} of file {} is missing or malformed", file & !SEALED))
 }
 
 /// Visits the row of every file, in order.

@@ -18,9 +18,17 @@ pub(super) const FULL_DISK_PAUSE: Duration = Duration::from_millis(500);
 #[derive(Debug)]
 pub(super) enum Failure {
     /// The disk is full. Nothing was changed.
-    DiskFull(String),
+    DiskFull(String, Shortage),
     /// The directory has failed for good.
     Final(StorageFailure),
+}
+
+/// What a full disk lacks.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) enum Shortage {
+    Space,
+    /// A disk quota or the file descriptors are used up.
+    Quota,
 }
 
 impl From<StorageFailure> for Failure {
@@ -32,7 +40,7 @@ impl From<StorageFailure> for Failure {
 impl From<Failure> for StorageFailure {
     fn from(failure: Failure) -> StorageFailure {
         match failure {
-            Failure::DiskFull(why) => StorageFailure(why),
+            Failure::DiskFull(why, _) => StorageFailure(why),
             Failure::Final(failure) => failure,
         }
     }
@@ -108,7 +116,7 @@ pub(super) fn retry_while_full<T>(
     loop {
         match attempt() {
             Ok(done) => return Ok(done),
-            Err(Failure::DiskFull(why)) if wait(&why) => {}
+            Err(Failure::DiskFull(why, _)) if wait(&why) => {}
             Err(failure) => return Err(failure.into()),
         }
     }

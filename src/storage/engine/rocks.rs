@@ -17,10 +17,10 @@ use rocksdb::{
     WriteOptions,
 };
 
-use super::full::Failure;
+use super::full::{Failure, Shortage};
 use super::row_changes::RowChange;
 use super::rows::{ChangeList, RowStore, RowView, RowVisitor};
-use super::write::StorageFailure;
+use super::write::{CORRUPT, StorageFailure};
 use super::{rocks_files, volume};
 use crate::findings::{Finding, Severity};
 use crate::keys::{Family, Key};
@@ -114,14 +114,14 @@ struct RocksView<'a> {
 /// `ErrorHandler`, with the `SstFileManager` that every database has).
 pub(super) fn failure(context: &str) -> impl Fn(rocksdb::Error) -> Failure + '_ {
     move |failure| match failure.as_ref().contains("No space left on device") {
-        true => Failure::DiskFull(format!("{context}: {failure}")),
+        true => Failure::DiskFull(format!("{context}: {failure}"), Shortage::Space),
         false => Failure::Final(failed(context)(failure)),
     }
 }
 
 pub(super) fn family_of(rows: &DB, family: Family) -> Result<&ColumnFamily, StorageFailure> {
     let name = name_of_family(family);
-    rows.cf_handle(name).ok_or_else(|| StorageFailure(format!("column family {name} is missing")))
+    rows.cf_handle(name).ok_or_else(|| StorageFailure(format!("{CORRUPT} column family {name} is missing")))
 }
 
 impl RocksRows {
@@ -231,7 +231,8 @@ impl RowStore for RocksRows {
     }
 
     fn check_quota(&self) -> Result<(), Failure> {
-        volume::check_quota(self.rows.path()).map_err(|e: io::Error| Failure::DiskFull(format!("flush: {e}")))
+        volume::check_quota(self.rows.path())
+            .map_err(|e: io::Error| Failure::DiskFull(format!("flush: {e}"), Shortage::Quota))
     }
 
     fn scrub(&self, pace: &dyn Fn(u64) -> bool) {

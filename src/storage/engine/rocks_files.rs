@@ -9,7 +9,7 @@ use std::io;
 use std::os::unix::fs::FileExt;
 use std::path::Path;
 
-use super::write::StorageFailure;
+use super::write::{CORRUPT, StorageFailure};
 use crate::findings::Finding;
 
 const BLOCK_BYTES: usize = 32 << 10;
@@ -57,7 +57,7 @@ pub(super) fn check_openable(folder: &Path) -> Result<(), StorageFailure> {
         let is_recycled =
             |flaw: &Flaw| bytes.get(flaw.at + HEADER_BYTES - 1).is_some_and(|kind| RECYCLED.contains(kind));
         if let Some(Flaw { at, .. }) = log(&bytes).filter(is_recycled) {
-            return Err(StorageFailure(format!("{}: the record at byte {at} is damaged", path.display())));
+            return Err(StorageFailure(format!("{CORRUPT} {}: the record at byte {at} is damaged", path.display())));
         }
     }
     Ok(())

@@ -9,7 +9,7 @@ use super::rocks::{FAMILIES, RocksRows};
 use super::row_changes::RowChange;
 use super::rows::{RowStore, RowView};
 use super::value_format::{self, Position, VALUES, VALUES_FOLDER, path_in};
-use super::write::{Op, StorageFailure, io_failed};
+use super::write::{CORRUPT, Op, StorageFailure, io_failed};
 use crate::index_loss::{KEY_END, KeyGap, key_at, place_of_key};
 use crate::keys::{self, Family};
 
@@ -105,13 +105,6 @@ fn replay_start(records: &Path, bytes: u64) -> Result<Position, StorageFailure> 
 
 /// True if an error of the engine means that stored bytes are wrong or missing, and not that the disk refuses access.
 pub(crate) fn is_damage(failure: &StorageFailure) -> bool {
-    const SIGNS: [&str; 6] = [
-        "Corruption:",
-        "is damaged",
-        "is missing",
-        "is shorter than",
-        "is not the header",
-        "No such file or directory",
-    ];
-    SIGNS.iter().any(|sign| failure.0.contains(sign))
+    // RocksDB and the operating system supply the other two.
+    [CORRUPT, "Corruption:", "No such file or directory"].iter().any(|sign| failure.0.contains(sign))
 }

@@ -22,7 +22,7 @@ use super::cuts::Cuts;
 use super::direct::Appender;
 use super::disk::Disk;
 use super::files::DataFiles;
-use super::full::Failure;
+use super::full::{Failure, Shortage};
 use super::held::HeldValues;
 use super::io_watch::IoWatch;
 use super::options::EngineOptions;
@@ -227,7 +227,7 @@ impl Store {
         if self.is_flush_due(bytes) || has_many_ranges || (!self.options.sync && row_bytes > UNSYNCED_ROW_BYTES_MAX) {
             match self.try_flush(false) {
                 // RocksDB retries the flush itself, and recovery needs only the value log.
-                Err(Failure::DiskFull(why)) => {
+                Err(Failure::DiskFull(why, _)) => {
                     tracing::warn!(why, "RocksDB flush postponed until the disk has free space")
                 }
                 flushed => flushed?,
@@ -273,14 +273,14 @@ impl Store {
             return Ok(());
         }
         match self.apply_buffer(&mut pending) {
-            Err(Failure::DiskFull(_)) => Ok(()),
+            Err(Failure::DiskFull(..)) => Ok(()),
             applied => Ok(applied?),
         }
     }
 
     /// Records an exceeded disk quota, so that the next flush first checks for space.
     fn note_quota(&self, failure: &Failure) {
-        if matches!(failure, Failure::DiskFull(why) if !why.contains("No space left on device")) {
+        if matches!(failure, Failure::DiskFull(_, Shortage::Quota)) {
             self.lacks_quota.store(true, Ordering::Relaxed);
         }
     }
@@ -304,7 +304,7 @@ impl Store {
     pub(super) fn view_for_readers(&self) -> Result<Box<dyn RowView + '_>, StorageFailure> {
         let mut pending = self.pending.lock();
         match self.apply_buffer(&mut pending) {
-            Ok(()) | Err(Failure::DiskFull(_)) => Ok(self.rows.view()),
+            Ok(()) | Err(Failure::DiskFull(..)) => Ok(self.rows.view()),
             Err(Failure::Final(failure)) => Err(failure),
         }
     }
@@ -312,7 +312,7 @@ impl Store {
     /// Makes all published commits durable in the rows, so that recovery needs no closed value file.
     pub(super) fn flush(&self) -> Result<(), StorageFailure> {
         let outcome = self.try_flush(true);
-        self.is_flush_blocked.store(matches!(outcome, Err(Failure::DiskFull(_))), Ordering::Relaxed);
+        self.is_flush_blocked.store(matches!(outcome, Err(Failure::DiskFull(..))), Ordering::Relaxed);
         Ok(outcome?)
     }
 

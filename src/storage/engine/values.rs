@@ -31,7 +31,7 @@ use tokio::time::Instant;
 use self::preallocation::Preallocation;
 use super::direct::{self, Appender, LARGE_PAGE};
 use super::disk::{Disk, DiskFile, OpenMode};
-use super::full::{Failure, is_full, unless_full};
+use super::full::{Failure, Shortage, is_full, unless_full};
 use super::groups::StoredFile;
 use super::options::EngineOptions;
 use super::value_format::{
@@ -39,7 +39,7 @@ use super::value_format::{
     VALUES, ValuePlace, file_header, path_in,
 };
 use super::volume::BLOCK;
-use super::write::StorageFailure;
+use super::write::{CORRUPT, StorageFailure};
 use crate::backups;
 use crate::keys::LogNumber;
 use ottla_base::env::Env;
@@ -143,8 +143,9 @@ pub(super) struct ValueLog {
 }
 
 fn failure(error: io::Error) -> Failure {
+    let shortage = if error.kind() == io::ErrorKind::StorageFull { Shortage::Space } else { Shortage::Quota };
     match is_full(&error) {
-        true => Failure::DiskFull(format!("value log: {error}")),
+        true => Failure::DiskFull(format!("value log: {error}"), shortage),
         false => broken(error),
     }
 }
@@ -185,7 +186,7 @@ impl ValueLog {
         let from = from.unwrap_or(Position { file: 0, at: 0 });
         if numbers.last().is_none_or(|last| *last < from.file) && from.file > 0 {
             let missing = path_in(folder, from.file, VALUES);
-            return Err(io::Error::other(format!("{} is missing", missing.display())));
+            return Err(io::Error::other(format!("{CORRUPT} {} is missing", missing.display())));
         }
         let (mut active, mut unsealed) = (Err(1), BTreeMap::new());
         for &number in numbers.iter().filter(|number| **number >= from.file) {
@@ -475,7 +476,7 @@ fn replay(
     apply: &mut dyn FnMut(&[u8]) -> io::Result<()>,
 ) -> io::Result<u64> {
     let name = file.path.file_name().unwrap_or_default().to_string_lossy();
-    let damaged = |what: String| Err(io::Error::new(io::ErrorKind::InvalidData, format!("{name}{what}")));
+    let damaged = |what: String| Err(io::Error::new(io::ErrorKind::InvalidData, format!("{CORRUPT} {name}{what}")));
     if begin > file.length {
         return damaged(format!(" is shorter than its flushed size of {begin} bytes"));
     }

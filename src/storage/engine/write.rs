@@ -16,6 +16,9 @@ impl std::fmt::Display for StorageFailure {
 
 impl std::error::Error for StorageFailure {}
 
+/// Marks a failure whose stored bytes are wrong or missing. [`StorageFailure`] is exported, so it cannot gain a field.
+pub(super) const CORRUPT: &str = "corrupt data:";
+
 /// Adds `context` to an error of the file system.
 pub(super) fn io_failed(context: &str) -> impl Fn(std::io::Error) -> StorageFailure + '_ {
     move |failure| StorageFailure(format!("{context}: {failure}"))

@@ -284,7 +284,7 @@ impl LaneTask {
     async fn retry(&self, mut attempt: impl FnMut() -> Result<(), Failure>) -> Result<(), StorageFailure> {
         loop {
             match attempt() {
-                Err(Failure::DiskFull(why)) if self.lane.note_full(&why) => self.env.sleep(FULL_DISK_PAUSE).await,
+                Err(Failure::DiskFull(why, _)) if self.lane.note_full(&why) => self.env.sleep(FULL_DISK_PAUSE).await,
                 outcome => return Ok(outcome?),
             }
         }

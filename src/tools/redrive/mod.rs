@@ -313,7 +313,8 @@ impl RedriveRun<'_> {
         let plan = self.plan;
         let to = plan.to.as_ref().unwrap_or(&origin.topic);
         if to.is_empty() {
-            return Ok(Some(Err("the headers do not identify the original topic; --to can name a destination".into())));
+            let remedy = if plan.is_from_console { "you can choose" } else { "--to can name" };
+            return Ok(Some(Err(format!("the headers do not identify the original topic; {remedy} a destination"))));
         }
         let count @ 1.. = self.partition_count(to).await? else {
             return Ok(Some(Err(format!("topic {to} does not exist"))));

@@ -24,6 +24,8 @@ pub struct RedrivePlan {
     pub rate: Option<u32>,
     pub records_max: Option<u64>,
     pub filter: Filter,
+    /// Remedies name the fields of the console's form instead of flags.
+    pub is_from_console: bool,
 }
 
 /// Which dead letters are picked; what is empty asks for nothing.

@@ -59,7 +59,7 @@ impl TrustedOrigins {
         let earlier = self.suspect_before.get(&partition).map_or(0, |[earlier, _]| *earlier);
         let is_suspect = offset < earlier && !plan.filter.origins.iter().any(|named| named == topic);
         Ok(objection.or(is_suspect
-            .then(|| forgery("an earlier run found a producer without the required permissions", topic, usage))))
+            .then(|| forgery(plan, "an earlier run found a producer without the required permissions", topic, usage))))
     }
 
     async fn of_todays_writers(
@@ -102,7 +102,7 @@ impl TrustedOrigins {
             }
             Err(error) => return Err(error.into()),
         };
-        let objection = reason.map(|why| forgery(&why, topic, usage));
+        let objection = reason.map(|why| forgery(plan, &why, topic, usage));
         if self.verdicts.len() < TOPICS_MAX {
             self.verdicts.insert((topic.to_owned(), usage), objection.clone());
         }
@@ -110,8 +110,9 @@ impl TrustedOrigins {
     }
 }
 
-fn forgery(why: &str, topic: &str, usage: OriginUse) -> OriginObjection {
-    let why = format!("the headers may be forged: {why}. Confirm the topic with --from {topic}");
+fn forgery(plan: &RedrivePlan, why: &str, topic: &str, usage: OriginUse) -> OriginObjection {
+    let place = if plan.is_from_console { "in the Source topic field:" } else { "with --from" };
+    let why = format!("the headers may be forged: {why}. Confirm the topic {place} {topic}");
     OriginObjection { why, allows_copies: usage == OriginUse::Destination, is_of_a_writer: true }
 }
 

@@ -119,7 +119,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
 /// The plan and the scope of a request whose caller may read the letters and remember what was sent.
 async fn requested(visit: &Visit) -> Result<(RedrivePlan, RedriveScope), PageFailure> {
     let (topic, to) = (visit.text("name"), Some(visit.text("to")).filter(|to| !to.is_empty()).map(str::to_owned));
-    let mut plan = RedrivePlan { to, again: visit.flag("again"), ..RedrivePlan::of(topic) };
+    let mut plan = RedrivePlan { to, again: visit.flag("again"), is_from_console: true, ..RedrivePlan::of(topic) };
     plan.filter.origins.extend(Some(visit.text("from")).filter(|from| !from.is_empty()).map(str::to_owned));
     partition_count(&visit.client(), topic).await?;
     // Without its right on the group, a run would fail only after it has sent letters.
@@ -167,13 +167,9 @@ fn verdict(plan: &RedrivePlan, report: &RedriveReport) -> Markup {
 fn reasons(report: &RedriveReport) -> Markup {
     html! {
         @for (why, count) in report.reasons().iter().take(REASONS_SHOWN_MAX) {
-            p { (counted(*count, "record")) ": " (name(&in_form_terms(why))) }
+            p { (counted(*count, "record")) ": " (name(why)) }
         }
     }
-}
-
-fn in_form_terms(why: &str) -> String {
-    why.replace("--to can name", "you can choose").replace("with --from", "in the Source topic field:")
 }
 
 fn sources(visit: &Visit, report: &RedriveReport) -> Markup {

@@ -31,6 +31,7 @@ pub fn report(
         is_running_once: run_factor(image).is_some(),
         throttle_bytes_per_second: policy.throttle_bytes_per_second,
         resting: None,
+        is_gated: false,
         brokers: brokers(image, goals, usage, &plan),
         under_way: under_way.iter().map(|(begun, copied)| told(image, begun, *copied)).collect(),
         planned: plan.moves.iter().take(moves_named).map(|planned| told(image, planned, 0)).collect(),
