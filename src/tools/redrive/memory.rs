@@ -122,7 +122,8 @@ mod tests {
             memory.add(first, end);
         }
         assert_eq!((memory.start(), memory.text().as_deref()), (2, Some("redrive:DC9CsiB")));
-        assert!(SentMemory::read(0, "written by something else").is_err());
+        let error = SentMemory::read(0, &"x".repeat(1000)).unwrap_err();
+        assert_eq!(error.rsplit(' ').next(), Some(&*"x".repeat(40)), "foreign metadata is quoted only in part");
         assert!(
             SentMemory::read(0, "redrive:D").is_err() && SentMemory::read(0, "redrive://////////////////").is_err()
         );

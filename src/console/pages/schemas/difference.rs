@@ -38,6 +38,14 @@ mod tests {
     }
 
     #[test]
+    fn a_longest_common_subsequence_is_kept() {
+        // The example in Myers's paper, whose shortest edit script has five steps.
+        let deadline = Env::real().now() + Duration::from_secs(3600);
+        let changes = line_changes("a\nb\nc\na\nb\nb\na", "c\nb\na\nb\na\nc", deadline);
+        assert_eq!(changes.iter().filter(|(change, _)| *change != Kept).count(), 5);
+    }
+
+    #[test]
     fn no_line_is_lost_after_the_deadline() {
         let [old, new] = [2, 3].map(|step| String::from_iter((0..20_000).map(|line| format!("{}\n", line * step))));
         let changes = line_changes(&old, &new, Env::real().now());
