@@ -51,7 +51,10 @@ pub(crate) fn open(ctx: &Context, envelope: &EnvelopeRequest) -> Result<Arc<Conn
     ctx.access().map_or(Ok(()), |access| access.cluster()).map_err(denied)?;
     let api_key = header::api_key(&envelope.request_data);
     if let Some(api) = REFUSED.iter().find(|api| api_key == Some(**api as i16)) {
-        return Err(ApiError::new(ErrorCode::InvalidRequest, format!("{api:?} cannot be sent in an envelope")));
+        return Err(ApiError::new(
+            ErrorCode::InvalidRequest,
+            format!("{api:?} requests cannot be forwarded between brokers"),
+        ));
     }
     let malformed = || ApiError::new(ErrorCode::PrincipalDeserializationFailure, "malformed principal or address");
     let client = envelope.request_principal.as_ref().and(forward::enveloped_client(&ctx.connection, envelope));
@@ -72,7 +75,8 @@ pub(crate) fn seal(response: Option<Response>) -> EnvelopeResponse {
 pub(crate) fn refuse(ctx: &Context, error: &ApiError) -> EnvelopeResponse {
     if let Some(left_out) = ctx.services.logins.refused_nodes.admit(ctx.services.env.now()) {
         let (principal, peer) = (ctx.principal.to_string(), ctx.connection.peer);
-        tracing::warn!(?principal, %peer, left_out, "rejected an envelope from another broker: {}", error.message);
+        tracing::warn!(?principal, %peer, left_out, "rejected a request forwarded by another broker: \
+            {}", error.message);
     }
     EnvelopeResponse::default().with_error_code(error.code.code())
 }

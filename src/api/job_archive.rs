@@ -133,7 +133,8 @@ async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Resul
     let newest = ottla_metadata::jobs::newest_archived(&image.orders, topic);
     if newest > after && !jobs.iter().any(|job| job.id == newest) {
         let why = format!(
-            "job {newest} is missing from the archive; replicas that have not applied it will not serve records"
+            "job {newest} is missing from the archive of completed jobs. Replicas that have not applied this job will \
+             not serve records"
         );
         return Err(ApiError::new(ErrorCode::KafkaStorageError, why));
     }

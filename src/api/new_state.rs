@@ -186,7 +186,7 @@ fn rejection(ctx: &Context, kind: &str, (used, limit): (usize, usize)) -> ApiErr
         ctx.principal
     );
     if ctx.services.env.memory().should_log_rejection(ctx.services.env.wall_ms()) {
-        tracing::warn!(client_id = &*ctx.request.client_id, reason, "new client state rejected");
+        tracing::warn!(client_id = &*ctx.request.client_id, reason, "new client state rejected: not enough memory");
     }
     ApiError::new(ErrorCode::PolicyViolation, reason)
 }

@@ -174,7 +174,7 @@ fn failure_page(request: &SiteRequest, failure: &PageFailure) -> ConsolePage {
             },
         ),
         429 => ("Too many requests", html! { "No changes were made. Try again in a moment." }),
-        404 => ("Not found", html! { "It may have been deleted, or you may not have permission to see it." }),
+        404 => ("Not found", html! { "The resource may have been deleted, or you may lack permission to see it." }),
         500.. => (
             "No response from the cluster",
             html! {

@@ -84,7 +84,10 @@ pub(crate) fn timed_out(why: impl Display) -> WebError {
 pub(crate) fn no_leader(topic: &str, why: impl Display) -> WebError {
     WebError::new(
         50004,
-        format!("This node cannot catch up on {topic}-0, which must have a leader and meet min.insync.replicas: {why}"),
+        format!(
+            "This node cannot read the latest schemas from {topic}-0: {why}. Check that the partition has a leader \
+            and meets min.insync.replicas"
+        ),
     )
 }
 

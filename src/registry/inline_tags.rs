@@ -28,7 +28,9 @@ pub(crate) fn propagated(latest: &SchemaContent, new: &SchemaContent) -> Result<
         return Ok(None);
     } else if is_protobuf || new.known_type()? != schema_type {
         let why = "propagateSchemaTags is supported only between two Avro schemas or two JSON schemas";
-        return Err(errors::invalid_schema(format!("{why}: add the tags to the new schema and omit this field")));
+        return Err(errors::invalid_schema(format!(
+            "{why}. Add the tags to the new schema and omit propagateSchemaTags"
+        )));
     }
     let parse = |content: &SchemaContent| Json::parse_commented(&content.schema).map_err(errors::invalid_schema);
     let visit = if schema_type == SchemaType::Avro { visit_avro } else { visit_json_schema };

@@ -231,10 +231,7 @@ pub(crate) fn readable<'a>(
         rights.audit_hidden(Operation::Read, &first.subject);
         WebError::new(
             40301,
-            format!(
-                "Access to schema {id} denied: requires Read permission on the topic of a subject that uses this \
-                 schema"
-            ),
+            format!("Access to schema {id} denied: you need Read permission on a topic whose subject uses this schema"),
         )
     })
 }

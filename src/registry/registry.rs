@@ -115,7 +115,9 @@ impl SchemaRegistry {
         let bytes = text.iter().filter(|byte| !byte.is_ascii_whitespace()).count();
         let record_bytes_max = || self.0.follower.topic_settings().max_message_bytes.unsigned_abs() as usize;
         match bytes > SMALL_BYTES && bytes / 2 > record_bytes_max() {
-            true => Err(errors::too_large(format!("{bytes} bytes is more than twice the topic's max.message.bytes"))),
+            true => Err(errors::too_large(format!(
+                "its size, {bytes} bytes, is more than twice the max.message.bytes of the registry's topic"
+            ))),
             false => Ok(()),
         }
     }

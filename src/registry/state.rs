@@ -157,7 +157,10 @@ impl RegistryState {
         let context = self.note_id(context_of(&new.subject), new.id);
         if let Some(holder) = self.with_id(&context, new.id).next() {
             if holder.content.schema != new.content.schema {
-                return Err(format!("ID {} belongs to a different schema in subject {:?}", new.id, holder.subject));
+                return Err(format!(
+                    "schema ID {} is already used by a different schema in subject {:?}",
+                    new.id, holder.subject
+                ));
             }
             if holder.content.is_same(&new.content) {
                 new.content = Arc::clone(&holder.content);

@@ -59,7 +59,7 @@ pub(crate) fn check(subject: &str, is_scope: bool) -> Result<(), WebError> {
     } else if matches!(name, "__GLOBAL" | RESERVED_NAME) || !is_scope && context == GLOBAL_CONTEXT {
         "the name is reserved"
     } else if normalized(subject) != subject {
-        "it specifies two contexts"
+        "it has more than one context prefix"
     } else if !is_scope && name.is_empty() {
         "it is empty"
     } else {

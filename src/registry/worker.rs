@@ -200,8 +200,8 @@ impl SchemaWorker {
     }
 
     fn check_steps(&self) -> Result<(), WebError> {
-        let why = "processing all versions or records in this request takes more than ten times \
-             ottla.registry.work.steps.max steps";
+        let why = "this request has too many schema versions or records to process. The work limit per request is ten \
+            times ottla.registry.work.steps.max";
         if self.steps / BUDGETS_MAX > self.steps_max { Err(errors::invalid_schema(why)) } else { Ok(()) }
     }
 }

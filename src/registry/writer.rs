@@ -127,7 +127,7 @@ impl TopicWriter {
         let queued = queue.try_send(Box::new(WaitingWrite { decide, outcome: None, caller }));
         queued.map_err(|_| WebError::new(42901, "Too many pending writes; try again later"))?;
         let outcome = env.timeout(timeout + REQUEST_TIMEOUT, outcome).await;
-        let outcome = outcome.ok_or_else(|| errors::timed_out("it was queued behind other writes"))?;
+        let outcome = outcome.ok_or_else(|| errors::timed_out("the write was queued behind other writes"))?;
         outcome.unwrap_or_else(|_| Err(WebError::new(50001, "The write failed; see the broker log")))
     }
 }
@@ -261,8 +261,8 @@ impl WriteRounds {
         let has_groups = self.follower.image().topics.by_name(internal_topics::CONSUMER_OFFSETS).is_some();
         if has_groups && self.client.has_members(group).await? {
             let why = format!(
-                "Another schema registry owns {topic} (group {group} has members). Send writes to that registry, or \
-                 stop it"
+                "Another schema registry owns {topic}: its group {group} has active members. Send writes to that \
+                 registry, or shut it down"
             );
             return Ok(Some(errors::not_permitted(why)));
         }
@@ -291,8 +291,8 @@ impl WriteRounds {
             };
         }
         let why = format!(
-            "Retention would delete the schemas in {topic}. Run: kafka-configs --alter --topic {topic} --add-config \
-             cleanup.policy=compact"
+            "Topic {topic} has cleanup.policy=delete, so retention would delete the schemas. Run: kafka-configs \
+             --alter --topic {topic} --add-config cleanup.policy=compact"
         );
         Ok(self.follower.topic_settings().cleanup_policy.delete.then(|| errors::not_permitted(why)))
     }

@@ -144,8 +144,8 @@ impl RestInstances {
             WebError::new(
                 42901,
                 format!(
-                    "{why}, and one principal can use at most 80% of the instances that other principals are not \
-                     using."
+                    "Too many consumer instances. {why}. One principal can use up to 80% of the capacity that other \
+                     principals leave free."
                 ),
             )
         })?;

@@ -46,7 +46,7 @@ impl WorkBudget {
         if self.is_used_up() {
             let most = self.steps_max;
             return Err(SchemaError(format!(
-                "processing takes more than {most} steps (ottla.registry.work.steps.max)"
+                "too complex to process: the limit is {most} steps (ottla.registry.work.steps.max)"
             )));
         }
         Ok(())

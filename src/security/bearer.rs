@@ -83,7 +83,7 @@ impl TokenRules {
         let json = |part: &str| decoded(part).and_then(|bytes| serde_json::from_slice::<Value>(&bytes).ok());
         let (header, claims) = json(head).zip(json(claims)).ok_or_else(|| invalid("the token is malformed"))?;
         if !header["crit"].is_null() {
-            return Err(invalid("the token's crit header is not supported"));
+            return Err(invalid("the token has a crit header (critical extensions), which is not supported"));
         }
         let algorithm = header["alg"].as_str().unwrap_or_default();
         match &self.keys {

@@ -20,8 +20,8 @@ impl GroupsClaim {
     pub fn parse(text: &str) -> Result<GroupsClaim, String> {
         let wrong = || {
             format!(
-                "{GROUPS_CLAIM}={text}: expected a claim name, a path such as realm_access.roles, or a name with \
-                 special characters in brackets, such as ['https://example.com/groups']"
+                "{GROUPS_CLAIM}={text}: expected a claim name, or a path such as realm_access.roles. If a name has \
+                 special characters, put it in brackets: ['https://example.com/groups']"
             )
         };
         let is_plain = |name: &str| name.chars().all(|c| c.is_alphanumeric() || "_-:".contains(c));
@@ -48,7 +48,9 @@ impl GroupsClaim {
         let unreadable = || format!("the token's {path} claim is neither a string nor an array of strings");
         // Entra ID puts a link in the place of more than 200 groups.
         if self.0.first().is_some_and(|first| !claims["_claim_names"][first].is_null()) {
-            return Err(format!("the token has a link (_claim_names) instead of the {path} claim"));
+            return Err(format!(
+                "the token only links to its {path} claim (through _claim_names), and Ottla does not follow such links"
+            ));
         }
         let inner = |outer: &'_ Value| outer.is_object() || outer.is_null();
         let claim = self.0.iter().try_fold(claims, |outer, name| inner(outer).then(|| &outer[name]));

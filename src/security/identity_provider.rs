@@ -137,8 +137,8 @@ fn unsigned_token_rules(settings: &BrokerSettings, entry: &LoginEntry) -> Result
     let is_named = is_class(&settings.sasl_server_callback_handler_class, "UnsecuredValidatorCallbackHandler");
     if !is_named && !entry.options.keys().any(|option| option.starts_with("unsecured")) {
         return Err(format!(
-            "OAUTHBEARER without sasl.server.callback.handler.class trusts any unsigned token. For production, set the \
-             handler class to org.apache.kafka.common.security.oauthbearer.{VALIDATOR}; for testing, opt in with a \
+            "OAUTHBEARER would accept any unsigned token. For production, set sasl.server.callback.handler.class to \
+             org.apache.kafka.common.security.oauthbearer.{VALIDATOR}. To allow unsigned tokens for testing, add a \
              JAAS option such as unsecuredLoginStringClaim_sub"
         ));
     }
@@ -245,8 +245,9 @@ fn endpoint(
         }
         _ => {
             return Err(format!(
-                "{TOKEN_URL} requires clientId and clientSecret in the JAAS configuration, or \
-                 sasl.oauthbearer.client.credentials.client.id and sasl.oauthbearer.client.credentials.client.secret"
+                "{TOKEN_URL} requires client credentials. Set clientId and clientSecret in the JAAS configuration. \
+                 Alternatively, set sasl.oauthbearer.client.credentials.client.id and \
+                 sasl.oauthbearer.client.credentials.client.secret"
             ));
         }
     };

@@ -210,22 +210,22 @@ impl SecuritySettings {
         for OutgoingSecurity { listener, tls, credentials, .. } in [&self.to_brokers, &self.to_controllers] {
             if let Some(Credentials::Missing(why)) = credentials.load().as_deref() {
                 warnings.push(format!(
-                    "{why}. As a result, no other node can join this node, and this node cannot write dead-letter \
-                     records"
+                    "{why}. As a result, this node cannot form a cluster with other nodes or write dead-letter records"
                 ));
             }
             let own = self.listeners.get(listener).and_then(|listener| listener.tls.as_ref());
             if let Some(Err(why)) = tls.as_ref().zip(own).map(|(tls, own)| tls.trusts(own, now_ms)) {
                 warnings.push(format!(
-                    "listener {listener}: the truststore does not trust the keystore's certificate, so nodes with \
-                     these settings cannot connect to each other: {why}"
+                    "listener {listener}: the truststore does not trust the keystore's certificate ({why}). Nodes with \
+                     these settings cannot connect to each other"
                 ));
             }
         }
         let super_users = self.authorizer.iter().flat_map(|authorizer| &authorizer.super_users);
         warnings.extend(super_users.filter(|name| crate::roles::is_collective(name)).map(|name| {
             format!(
-                "super.users lists {name}, but its members do not become super users: grant it ACLs, or list each user"
+                "super.users lists {name}, but its members do not become super users. Add ACLs for {name}, or list \
+                 each member in super.users"
             )
         }));
         warnings

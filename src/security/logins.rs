@@ -157,8 +157,8 @@ impl<'a> LoginReader<'a> {
                 return Ok(match identity_provider::token_source(settings, entry, self.around)? {
                     Some(source) => Credentials::Token(Arc::new(source)),
                     None => Credentials::Missing(
-                        "cannot obtain a token: set sasl.oauthbearer.token.endpoint.url or, for testing, \
-                         unsecuredLoginStringClaim_sub in the JAAS configuration"
+                        "cannot obtain a token: set sasl.oauthbearer.token.endpoint.url. For testing, you can set \
+                         unsecuredLoginStringClaim_sub in the JAAS configuration instead"
                             .into(),
                     ),
                 });
@@ -217,8 +217,8 @@ fn jaas_key(listener: &str, mechanism: SaslMechanism) -> String {
 
 fn not_found(listener: &str, mechanism: SaslMechanism) -> String {
     format!(
-        "Listener {listener} enables {mechanism}, but has no JAAS configuration for it: set {}, or add the login \
-         module to the KafkaServer section of {THE_FILE}",
+        "Listener {listener} enables {mechanism}, but has no JAAS configuration for that mechanism. Set {}, or add the \
+         login module to the KafkaServer section of {THE_FILE}",
         jaas_key(listener, mechanism)
     )
 }
@@ -237,7 +237,7 @@ fn mechanism(name: &str) -> Result<SaslMechanism, String> {
     SaslMechanism::named(name).ok_or_else(|| {
         let built_in = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
         match name {
-            "GSSAPI" => format!("GSSAPI (Kerberos), which is the default, is not supported; use one of {built_in}"),
+            "GSSAPI" => format!("the default mechanism, GSSAPI (Kerberos), is not supported; use one of {built_in}"),
             _ => format!("{name} is not supported; use one of {built_in}"),
         }
     })

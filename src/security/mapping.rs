@@ -77,7 +77,7 @@ fn rule(text: &str) -> Result<(MappingRule, &str), String> {
         "" => Letters::Kept,
         "L" => Letters::Small,
         "U" => Letters::Capital,
-        _ => return Err("only L or U may follow the last slash".into()),
+        _ => return Err("only L (lowercase) or U (uppercase) may follow the rule's last slash".into()),
     };
     let pattern = JavaPattern::new(pattern).map_err(|why| format!("invalid pattern: {why}"))?;
     let replacement = replacement(written, &pattern).ok_or("a `$` in the replacement refers to an unknown group")?;

@@ -85,7 +85,7 @@ fn refuse_stricter_java(around: Surroundings<'_>) -> Result<(), String> {
         .iter()
         .find(|key| entries.contains_key(**key))
     {
-        Some(key) => Err(format!("the file in -D{PROPERTIES} sets {key}, which is not supported")),
+        Some(key) => Err(format!("the file specified by -D{PROPERTIES} sets {key}, which is not supported")),
         None => Ok(()),
     }
 }

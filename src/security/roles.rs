@@ -99,8 +99,8 @@ pub fn check_acl(Acl { pattern, rule }: &Acl) -> Result<(), String> {
                 RoleMembership::new(role, &pattern.name)?;
             }
             Err(format!(
-                "An ACL for {} defines a role membership. It must allow operation All from all hosts on a \
-                 literal resource of type User",
+                "ACLs for {} define role membership, so they must have permission Allow, operation All, host *, \
+                 resource type User and pattern type Literal",
                 rule.principal
             ))
         }

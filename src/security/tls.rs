@@ -261,8 +261,9 @@ impl TlsServer {
         let chain = material.identity.iter().flat_map(|identity| &identity.chain);
         let mut warnings: Vec<String> = chain.filter_map(|certificate| first_warning(certificate, now_ms)).collect();
         if material.trusted.is_empty() && material.client_certificates != ClientCertificates::None {
-            warnings
-                .push(format!("listener {name} has no truststore: it accepts client certificates from any public CA"));
+            warnings.push(format!(
+                "listener {name} has no truststore, so it accepts client certificates from any public CA"
+            ));
         }
         warnings
     }

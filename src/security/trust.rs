@@ -114,7 +114,10 @@ impl Trust {
         for anchor in self.anchors.iter().filter(is_named) {
             let found = match anchor.may_issue {
                 true => validated(shown, &anchor.certificate).unwrap_or(Err(CertificateError::BadEncoding)),
-                false => Err(refused("the issuer is in the truststore, but is not a CA (CA:TRUE, keyCertSign)")),
+                false => Err(refused(
+                    "the issuer is in the truststore, but is not a CA: its certificate needs CA:TRUE \
+                    and the keyCertSign key usage",
+                )),
             };
             match found.and_then(|path| self.check_issued(&path[..path.len() - 1], role, now_ms).map(|()| path)) {
                 Ok(path) => return Ok(path),
@@ -136,7 +139,9 @@ impl Trust {
                 return Err(CertificateError::Expired);
             }
             match digest_strength(certificate) {
-                Strength::Broken => return Err(refused("a certificate in the chain is signed with MD5 or similar")),
+                Strength::Broken => {
+                    return Err(refused("a certificate in the chain is signed with MD5 or another insecure algorithm"));
+                }
                 Strength::Weak if self.is_of_system && role == OtherSide::Server => {
                     return Err(refused("a certificate from a public CA is signed with SHA-1"));
                 }

@@ -69,7 +69,10 @@ impl OwnNames {
         let (origin, site) = (header(headers, "origin"), header(headers, "sec-fetch-site"));
         match origin.is_none_or(is_own) && site.is_none_or(is_from_here) {
             true => Ok(()),
-            false => Err(WebError::new(40301, "Cross-origin requests are not allowed: the Origin does not match")),
+            false => Err(WebError::new(
+                40301,
+                "Cross-origin requests are not allowed: the Origin header does not match this server",
+            )),
         }
     }
 

@@ -121,7 +121,8 @@ impl HttpMemory {
 
     fn exhausted(&self) -> WebError {
         let size = byte_size(self.pool().size() as u64);
-        let why = format!("This node's memory for HTTP requests ({size}), or your share of it, is exhausted");
+        let why =
+            format!("Not enough memory is available for your request. This node shares {size} among all HTTP clients");
         WebError::new(42901, format!("{why}. Try again later or increase ottla.memory.bytes"))
     }
 }

@@ -34,9 +34,12 @@ pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> 
         ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
     }
     let hashes: Option<Vec<u128>> = hashes.iter().map(|hash| from_hex(hash)).collect();
-    let (salt, hashes) = from_hex(&salt).zip(hashes).ok_or_else(|| invalid("the salt or a hash is malformed"))?;
+    let (salt, hashes) =
+        from_hex(&salt).zip(hashes).ok_or_else(|| invalid("the job's salt or one of its key hashes is malformed"))?;
     if hashes.is_empty() == erases || hashes.len() > JOB_KEYS_MAX {
-        return Err(invalid(format!("an erasure requires 1 to {JOB_KEYS_MAX} keys; other jobs do not accept keys")));
+        return Err(invalid(format!(
+            "an erasure job requires 1 to {JOB_KEYS_MAX} record keys; other job types do not accept record keys"
+        )));
     }
     // An older leader would not report its log end, and the request would never reach the controller.
     check_features(&ctx.services.metadata, [&ERASURE])?;
@@ -66,10 +69,14 @@ fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option
     let unknown = || ApiError::new(ErrorCode::ResourceNotFound, format!("topic {name:?} does not exist"));
     let topic = image.topics.by_name(name).ok_or_else(unknown)?;
     if matches!(action, JobAction::Erase | JobAction::EraseAndRetire) && internal_topics::is_internal(name) {
-        return Err(invalid(format!("{name} stores coordinator state: delete the group or its offsets instead")));
+        return Err(invalid(format!(
+            "cannot erase keys from {name}, which stores coordinator state. Delete the group or its offsets instead"
+        )));
     }
     if matches!(action, JobAction::Erase | JobAction::EraseAndRetire) && name == JOB_ARCHIVE_TOPIC {
-        return Err(invalid(format!("{name} stores completed jobs, which are needed to restore data safely")));
+        return Err(invalid(format!(
+            "cannot erase keys from {name}: Ottla needs the completed jobs in this topic to restore data safely"
+        )));
     }
     if action != JobAction::Erase && !is_encrypted(services, &image, name) {
         return Err(invalid(format!("topic {name} is not encrypted: set ottla.encrypt=true on it first")));
@@ -114,7 +121,8 @@ pub(super) async fn list(ctx: &Context, asked: JobsInquiry) -> Result<JobList, A
     let all = JobPageInquiry { with_hashes: true, ..JobPageInquiry::default() };
     let JobPage { cluster_id, orders: jobs, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
     if next.is_some() && asked.id.is_none() {
-        let why = "too many jobs for one response; use an `ottla` CLI of the same version as the broker";
+        let why = "too many jobs for one response. To list them all, use an `ottla` CLI of the same version as the \
+            broker";
         return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
     }
     Ok(JobList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders: jobs })

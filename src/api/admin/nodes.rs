@@ -22,12 +22,16 @@ pub(super) async fn status(ctx: &Context, asked: NodeStatusInquiry) -> Result<Op
     }
     let mut of_mirrors = report.own.conditions.iter_mut().filter(|it| it.name.starts_with("mirror_")).peekable();
     if of_mirrors.peek().is_some() && !may_describe_mirrored_topics(ctx) {
-        of_mirrors.for_each(|it| it.details = "details require Describe permission on all mirrored topics".into());
+        of_mirrors.for_each(|it| {
+            it.details = "to see the details, you need Describe permission on all mirrored topics".into()
+        });
     }
     let mut of_damage =
         report.own.conditions.iter_mut().filter(|it| NAMING_REPLICAS.contains(&it.name.as_str())).peekable();
     if of_damage.peek().is_some() && !may_describe_damaged_topics(ctx) {
-        of_damage.for_each(|it| it.details = "details require Describe permission on all damaged topics".into());
+        of_damage.for_each(|it| {
+            it.details = "to see the details, you need Describe permission on all topics with damaged data".into()
+        });
     }
     Ok(Some(report))
 }

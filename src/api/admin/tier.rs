@@ -42,12 +42,15 @@ pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<Rebuild
     let standing = TierStanding::of(&image);
     if asked.starts && !matches!(standing, TierStanding::Rebuilding(_)) {
         if matches!(standing, TierStanding::Adopted(_)) {
-            return Err(invalid("this cluster has not claimed the bucket yet; run `ottla status` to see why"));
+            return Err(invalid(
+                "this cluster has not taken ownership of the tiered storage bucket yet. Run `ottla status` to see why",
+            ));
         }
         check_features(metadata, [&TIER_INDEXES])?;
         if !image.tier.is_used() {
             return Err(invalid(
-                "this cluster has never used the bucket; to restore a lost cluster, run `ottla restore-cluster`",
+                "this cluster has never used the tiered storage bucket. To restore a lost cluster, run `ottla \
+                 restore-cluster`",
             ));
         }
         check_rebuild_fits(&image, ctx.services.env.memory().shares().limit_bytes)?;
@@ -78,7 +81,8 @@ fn rebuild_obstacle(runs: u64, memory_bytes: u64) -> Option<String> {
     if runs > REBUILT_RUNS_MAX {
         let most = grouped(REBUILT_RUNS_MAX);
         return Some(format!(
-            "{listed}, but a rebuild supports at most {most}. Restore the damaged objects or delete old records"
+            "{listed}, but a manifest rebuild supports at most {most}. Restore the damaged objects in the bucket, or \
+             delete old records"
         ));
     }
     (needed > memory_bytes).then(|| {

@@ -32,8 +32,8 @@ pub async fn handle(ctx: &Context, request: DeleteTopicsRequest) -> Reply<Delete
         !config.broker().ottla_registry_listener.is_empty() && *name == config.broker().ottla_registry_topic
     };
     for (id, name) in chosen.extract_if(.., is_registry) {
-        let why = "This topic stores the registry's schemas, and deleting it would cause schema IDs to be reused. \
-                   Unset ottla.registry.listener first.";
+        let why = "This topic stores the schema registry's data. Deleting it would cause schema IDs to be reused. To \
+            delete it anyway, first unset ottla.registry.listener.";
         results.push(result(Some(&name), id, Some(&ApiError::new(ErrorCode::PolicyViolation, why))));
     }
     let mutations = ctx.mutations(STRICT_SINCE);

@@ -102,8 +102,8 @@ fn too_few_replicas(topic: &Topic, partition: &Partition, sent: SentBatch, _: &A
             format!("Only {in_sync} of {all} replicas of {name} are in sync, but min.insync.replicas is {wanted}")
         }
         _ => format!(
-            "The broker temporarily rejected a batch for {name}: too few replicas were in sync, or the transaction \
-             coordinator or the schema registry was not ready"
+            "The broker temporarily rejected a batch for {name}. Possible causes: too few replicas were in sync, the \
+             transaction coordinator was not ready, or the schema registry was not ready"
         ),
     };
     let remedy = RefusalRemedy { purpose: "To see which nodes are down".into(), commands: vec!["ottla status".into()] };
@@ -127,7 +127,7 @@ fn out_of_turn(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &
     let expected = known.map(|known| if known.epoch == epoch { known.last_sequence.wrapping_add(1).max(0) } else { 0 });
     let expected = expected.map_or("a different number".into(), |expected| expected.to_string());
     format!(
-        "Producer {id} sent sequence number {base_sequence} to {name}, which expected {expected}: an earlier batch was \
+        "Producer {id} sent sequence number {base_sequence} to {name}, which expected {expected}. An earlier batch was \
          rejected or lost"
     )
     .into()

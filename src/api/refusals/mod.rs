@@ -213,8 +213,8 @@ fn reason_of(code: ErrorCode) -> Option<(Option<ResourceType>, &'static str)> {
         ),
         ErrorCode::InvalidProducerIdMapping => (
             transaction,
-            "The producer ID does not match the transactional ID, which may have expired \
-             (transactional.id.expiration.ms)",
+            "The producer ID does not match the transactional ID. The transactional ID may have expired (see \
+             transactional.id.expiration.ms)",
         ),
         ErrorCode::InvalidTxnState => (transaction, "The request is not valid in the current transaction state"),
         ErrorCode::InvalidTransactionTimeout => (

@@ -9,8 +9,8 @@ use ottla_admin::refusals::RefusalRemedy;
 use ottla_broker::facts::refusals::RefusalGrounds;
 
 /// The reason for a version of which [`is_for_zookeeper`] holds.
-pub(super) const FOR_ZOOKEEPER: &str =
-    "Version 0 stores offsets in ZooKeeper and is not supported: configure the client to store offsets in Kafka";
+pub(super) const FOR_ZOOKEEPER: &str = "Version 0 of this request is not supported, because it stores offsets in \
+    ZooKeeper. Configure the client to store offsets in Kafka";
 
 /// A version of an API that the broker does not serve.
 #[derive(Clone, Copy)]
@@ -43,7 +43,8 @@ impl UnservedVersion {
             Some(FOR_ZOOKEEPER.to_owned())
         } else if has_records && (0..self.served_min).contains(&self.version) {
             Some(
-                "Its message format is not supported: the client must use the format of Kafka 0.11 or later".to_owned(),
+                "Its message format is not supported. The client must use the message format of Kafka 0.11 or later"
+                    .to_owned(),
             )
         } else {
             None

@@ -280,7 +280,7 @@ impl GroupLags {
             };
             match answer {
                 Ok(answer) => asked.iter_mut().zip(answer).for_each(|(partition, unread)| partition.unread = unread),
-                Err(why) => return tracing::debug!(%why, "cannot query a partition leader for unread records"),
+                Err(why) => return tracing::debug!(%why, "cannot get consumer lag details from a partition leader"),
             }
         }
     }

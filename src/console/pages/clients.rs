@@ -35,7 +35,8 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
         .column("Activity", |client| uses(&used(client).unwrap_or_default()))
         .number("Produced", |client| used(client).map(|used| used.written_bytes).filter(|bytes| *bytes > 0), byte_size)
         .number("Last produced", |client| used(client)?.last_write_ms, |at_ms| moment(at_ms, now_ms))
-        .tools(html! { @if !found.is_everybodys { small { "To see all clients, you need Describe on the cluster" } } })
+        .tools(html! { @if !found.is_everybodys { small { "To see all clients, you need Describe permission on the \
+        cluster" } } })
         .or_else(empty(nobody, html! { p { "Producers and consumers appear here while they are connected." } }))
         .render(visit);
     html! { (silent_nodes(&found.silent)) (untracked(&found)) (table) }
@@ -202,7 +203,8 @@ fn topics(visit: &Visit, client: &ConnectedClient) -> Markup {
         .column("Activity", |(_, used)| uses(used))
         .number("Produced", |(_, used)| Some(used.written_bytes).filter(|bytes| *bytes > 0), byte_size)
         .number("Last produced", |(_, used)| used.last_write_ms, |at_ms| moment(at_ms, now_ms))
-        .tools(html! { @if client.has_more_topics { small { "This client uses more topics than the brokers track" } } })
+        .tools(html! { @if client.has_more_topics { small { "This list is incomplete: brokers track a limited number \
+        of topics per client" } } })
         .or_else(empty("No activity on topics that you have permission to see", html! {}))
         .render(visit)
 }

@@ -81,7 +81,7 @@ fn alarms(mirror: &MirrorFacts) -> Markup {
         (MirrorTrouble::Late, Tone::Bad, "records were written to the source after cutover"),
         (MirrorTrouble::Failed, Tone::Bad, "mirroring failed"),
         (MirrorTrouble::Unfetched, Tone::Warn, "cannot fetch from the source"),
-        (MirrorTrouble::LeftBehind, Tone::Plain, "a forced cutover left records behind"),
+        (MirrorTrouble::LeftBehind, Tone::Plain, "some records were not copied because the cutover was forced"),
     ];
     let findings = mirror.findings();
     html! {

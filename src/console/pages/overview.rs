@@ -115,7 +115,8 @@ fn without_facts(visit: &Visit) -> Markup {
     let line =
         format!("ottla acls add --principal {} --operation describe --cluster", shell_word(&visit.caller.name()));
     let details = html! {
-        p { "Only nodes and the topics you can describe are shown. An administrator can grant access with:" }
+        p { "This page shows only the node list and any topics you have permission to describe. An administrator can \
+            grant access with:" }
         (command(&line))
     };
     banner(Tone::Plain, "Graphs, disks and quorum status require Describe permission on the cluster", details)

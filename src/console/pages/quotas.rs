@@ -27,7 +27,7 @@ const FIELDS: [QuotaField; 5] = [
     QuotaField {
         key: "request_percentage",
         label: "Request time",
-        hint: "Percentage of one thread's time.",
+        hint: "Time spent on requests, as a percentage of one broker thread.",
         shown: percent,
     },
     QuotaField {
@@ -39,7 +39,7 @@ const FIELDS: [QuotaField; 5] = [
     QuotaField {
         key: "connection_creation_rate",
         label: "Connection rate",
-        hint: "New connections per second. The only limit available for IP addresses.",
+        hint: "New connections per second. This is the only limit that IP address quotas support.",
         shown: rate,
     },
 ];
@@ -151,7 +151,9 @@ fn owner<'a>(name_in: impl Fn(&str) -> &'a str) -> Result<QuotaOwner, PageFailur
             ("", true) => drop(owner.0.insert(kind, None)),
             (name, false) => drop(owner.0.insert(kind, Some(name.to_owned()))),
             (_, true) => {
-                return Err(PageFailure::invalid(format!("{label}: enter a value or use the default, not both")));
+                return Err(PageFailure::invalid(format!(
+                    "{label}: enter a value or select the default option, but not both"
+                )));
             }
         }
     }
@@ -175,8 +177,8 @@ fn new_form(visit: &Visit) -> ConsolePage {
     ConsolePage::new(MenuEntry::QUOTAS, "Add quota").summary(html! { (SUMMARY) }).body(html! {
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             h2 { "Applies to" }
-            p.muted { "A user, a client ID, both, or an IP address. A default quota applies separately to each user, \
-                       client ID or IP address." }
+            p.muted { "Enter a user, a client ID, or both. Alternatively, enter an IP address. A default quota gives \
+                each user, client ID or IP address its own limit." }
             div.row { @for (kind, label, default) in OWNERS {
                 div.field {
                     (field(visit, kind.name(), label).text())
@@ -192,7 +194,7 @@ fn new_form(visit: &Visit) -> ConsolePage {
 
 fn form(visit: &Visit, owner: &QuotaOwner, limits: &QuotaRates) -> ConsolePage {
     let fields: Vec<_> = FIELDS.iter().filter(|limit| owner.keys().contains(&limit.key)).collect();
-    let summary = "If you clear a limit or remove the quota, any less specific quota applies instead.";
+    let summary = "If you clear a limit or remove the quota, the next matching quota applies, such as a default quota.";
     ConsolePage::new(MenuEntry::QUOTAS, title(owner)).summary(html! { (summary) }).body(html! {
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             (limit_fields(visit, &fields, limits))

@@ -78,7 +78,7 @@ async fn list(visit: Visit) -> PageOutcome {
         }
         (table)
         @if found.left_out > 0 { small { (counted(found.left_out, "more partition")) " not shown." } }
-        @if found.groups_incomplete { small { "Not all groups were checked, so more may be blocked." } }
+        @if found.groups_incomplete { small { "Not all groups were checked, so other groups may also be blocked." } }
     };
     let summary = html! { "Open transactions, oldest first" };
     ConsolePage::new(MenuEntry::TRANSACTIONS, "Transactions").summary(summary).body(body).live().show()

@@ -149,7 +149,10 @@ fn may_consume(call: &V2Call) -> Result<(), WebError> {
 }
 
 fn exclusive() -> WebError {
-    illegal_state("topics, topic_pattern and partitions are mutually exclusive; delete the subscription first")
+    illegal_state(
+        "topics, topic_pattern and partitions are mutually exclusive. To switch between them, delete the \
+        subscription first",
+    )
 }
 
 /// The meaning of a setting's word; the first is the default.

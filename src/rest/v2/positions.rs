@@ -38,7 +38,7 @@ pub(super) async fn commit(mut call: V2Call) -> V2Answer {
 pub(super) async fn committed(mut call: V2Call) -> V2Answer {
     let (instance, body) = (instance_of(&call)?, call.body().await?);
     if body == Json::Null {
-        return Err(WebError::new(40402, "Partition not found: the request needs a body with partitions."));
+        return Err(WebError::new(40402, "Partition not found: the request body must list the partitions."));
     }
     let names = fields::partitions(&body)?;
     let found = instance.turn(&call.proxy.env).await?.consumer.committed(&names).await.map_err(instance_error)?;
@@ -81,9 +81,12 @@ pub(super) async fn seek_to_end(call: V2Call) -> V2Answer {
 /// As [`kafka_error`], for what a consumer meets.
 pub(super) fn instance_error(error: ClientError) -> WebError {
     match error.code() {
-        ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId => illegal_state(
-            &format!("the instance is not a current member of its group; fetch records and retry ({error})"),
-        ),
+        ErrorCode::RebalanceInProgress | ErrorCode::IllegalGeneration | ErrorCode::UnknownMemberId => {
+            illegal_state(&format!(
+                "the consumer instance is not a current member of its group ({error}). Fetch records to rejoin \
+                the group, then retry"
+            ))
+        }
         ErrorCode::TopicAuthorizationFailed => {
             WebError::new(40301, format!("Not authorized to access topics: {}", String::from(error)))
         }

@@ -224,7 +224,9 @@ impl TextWindow {
         for text in self.records.into_iter().map(|record| &self.text[record]) {
             let json = match text.first() {
                 Some(b'{') => parse(text),
-                _ => Err(bad_request("expected a JSON object: concatenate records without commas or brackets")),
+                _ => Err(bad_request(
+                    "expected a JSON object. Send multiple records as consecutive objects, without commas or brackets",
+                )),
             };
             let Ok(json) = json else { return (inputs, Some(json.map(drop))) };
             let input = ObjectFields::new(String::new(), json, &ENTRY_FIELDS[1..]);

@@ -87,7 +87,7 @@ fn plan(fields: &mut ObjectFields) -> Result<TopicPlan, WebError> {
     let invalid = |why| WebError::new(42206, format!("Payload error. Invalid topic name. topic_name: {why}"));
     check_topic_name(&name).map_err(invalid)?;
     let (partitions, replicas) = (fields.number("partitions_count")?, fields.number("replication_factor")?);
-    let rule = "must assign an array of broker IDs to each partition, numbered consecutively from 0";
+    let rule = "must map consecutive partition numbers, starting at 0, to arrays of broker IDs";
     let assignment = fields.read("replicas_assignments", rule, assignment)?.unwrap_or_default();
     let mut settings = Vec::new();
     for mut config in fields.objects("configs", &["name", "value"])?.unwrap_or_default() {

@@ -40,8 +40,9 @@ pub(super) fn print(types: &AvroTypes, form: AvroForm, budget: &mut WorkBudget) 
     // A type is defined where it is first used, so a flat list of types can become a deep text.
     if is_for_storing && text.matches(['{', '[']).count() > Json::DEPTH_MAX {
         budget.spend(text.len() / 4)?;
-        Json::parse(&text)
-            .map_err(|error| SchemaError(format!("after inlining each type at its first use: {error}")))?;
+        Json::parse(&text).map_err(|error| {
+            SchemaError(format!("the schema is too deeply nested after inlining each type at its first use: {error}"))
+        })?;
     }
     Ok(text)
 }
@@ -110,7 +111,9 @@ impl AvroPrinter<'_> {
             let rival = mark(&join_name(namespace, name));
             if rival.is_defined || (rival.is_begun && !self.marks[id].is_defined) {
                 let (name, namespace) = (clipped(name), clipped(namespace));
-                return Err(SchemaError(format!("{name} is ambiguous with {namespace}.{name}: give it a namespace")));
+                return Err(SchemaError(format!(
+                    "{name} could be confused with {namespace}.{name}: give {name} a namespace"
+                )));
             }
         }
         write_string(name, &mut self.out);

@@ -110,7 +110,7 @@ fn a_stored_text_means_the_same_types() {
     assert!(print(&parse(&text), false).contains("'size':1},'a.R']"));
     let early = named("a.S", "{'name':'f','type':'R'}");
     let text = format!("[{{'type':'map','values':'a.R'}},{bare},{early},{}]", named("a.R", ""));
-    assert_eq!(print(&parse(&text), false), "R is ambiguous with a.R: give it a namespace");
+    assert_eq!(print(&parse(&text), false), "R could be confused with a.R: give R a namespace");
 }
 
 #[test]
@@ -305,7 +305,7 @@ fn long_chains_are_followed_or_refused() {
             assert!(print(&backwards, false).contains("levels"));
         }
         let backwards = parse(&format!("[{}]", Vec::from_iter(chain(300, "int").into_iter().rev()).join(",")));
-        assert!(print(&backwards, false).starts_with("after inlining each type at its first use"));
+        assert!(print(&backwards, false).starts_with("the schema is too deeply nested after inlining each type"));
         check_refusal(parse_with(&record("'R','default':{}"), &[], Strictness::New), "levels deep");
     });
 }

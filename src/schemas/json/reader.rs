@@ -93,7 +93,7 @@ impl JsonReader<'_> {
         let mut string = self.plain().to_owned();
         while !self.take("\"") {
             if !self.take("\\") {
-                return Err(self.expected("a closing quote, or an escape for a control character"));
+                return Err(self.expected("a closing quote (control characters must be escaped)"));
             }
             string.push(self.escaped()?);
             string.push_str(self.plain());

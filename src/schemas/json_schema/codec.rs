@@ -38,7 +38,7 @@ impl JsonCodec {
         if (depth(value) + 1) * chain_max > WorkBudget::DEPTH_MAX {
             let most = WorkBudget::DEPTH_MAX;
             return Err(SchemaError(format!(
-                "validating this value may follow references more than {most} levels deep"
+                "the value is too deeply nested: validation could follow schema references more than {most} levels deep"
             )));
         }
         let value = value.to_serde()?;

@@ -56,7 +56,7 @@ impl<'i> Keyword<'i> for JsonProbe {
     fn validate(&self, value: &'i Value) -> Result<(), ValidationError<'i>> {
         match self {
             _ if self.is_valid(value) => Ok(()),
-            JsonProbe::Toll(_) => Err(ValidationError::custom("the work limit was exceeded")),
+            JsonProbe::Toll(_) => Err(ValidationError::custom("validation exceeded ottla.registry.work.steps.max")),
             JsonProbe::Pattern(pattern) => {
                 Err(ValidationError::custom(format!("the value does not match \"{}\"", pattern.shown)))
             }

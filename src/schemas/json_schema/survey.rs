@@ -69,6 +69,8 @@ fn reaches(outlines: &[JsonOutline]) -> Result<Vec<JsonReach>, SchemaError> {
     }
     match waiting.iter().all(|count| *count == 0) {
         true => Ok(reaches),
-        false => Err(SchemaError("a $ref refers back to itself without descending into a property or item".into())),
+        false => Err(SchemaError(
+            "infinite recursion: a $ref refers back to itself without passing through a property or array item".into(),
+        )),
     }
 }

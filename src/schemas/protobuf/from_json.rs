@@ -99,12 +99,18 @@ impl ProtoEncoder<'_> {
         if members.is_empty() {
             return Ok(());
         }
-        let url = whole.get("@type").and_then(Json::as_str).ok_or_else(|| misfit(whole, "an Any with @type"))?;
+        let url = whole
+            .get("@type")
+            .and_then(Json::as_str)
+            .ok_or_else(|| misfit(whole, "an Any message, which requires an @type field"))?;
         let (held, mut inner) = (self.layouts.addressed(url, self.budget)?, WireWriter::default());
         if held.form == MessageForm::Object {
             self.object(held, members.iter().filter(|(key, _)| key != "@type"), &mut inner)?;
         } else {
-            inner.0 = self.message(held, whole.get("value").ok_or_else(|| misfit(whole, "an Any with a value"))?)?;
+            inner.0 = self.message(
+                held,
+                whole.get("value").ok_or_else(|| misfit(whole, "this Any message, which requires a value field"))?,
+            )?;
         }
         out.bytes(1, url);
         if !inner.0.is_empty() {

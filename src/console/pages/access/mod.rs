@@ -136,9 +136,9 @@ fn form_page(page: ConsolePage, failure: Option<PageFailure>) -> PageOutcome {
 fn without_authorizer(entry: MenuEntry) -> PageOutcome {
     let advice = html! {
         p {
-            "All clients have full access. To use ACLs and roles, list the principals of the nodes and the first \
+            "All clients have full access. To use ACLs and roles, first list the principals of all nodes and of one \
              administrator in "
-            code { "super.users" } ", and add this setting on every node:"
+            code { "super.users" } ". Then add this setting on every node:"
         }
         (command("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"))
     };

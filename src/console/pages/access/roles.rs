@@ -89,7 +89,8 @@ pub(super) async fn unassignment(visit: Visit) -> PageOutcome {
     }
     let effect = html! {
         strong { (name(member)) }
-        " will no longer be subject to the allow and deny rules below, starting with its next request."
+        " will be removed from the role. The allow and deny rules below will stop applying on the member's next \
+         request."
     };
     confirmation(&visit, role, "Remove member", effect)
 }
@@ -212,7 +213,8 @@ fn new_page(visit: &Visit, access: &ClusterAccess) -> ConsolePage {
         (presets("Permissions on specific resources", false))
         (presets("Cluster-wide permissions", true))
         (field(visit, "prefix", "Prefix").placeholder("sales-")
-            .hint("Matches topics, groups and transactional IDs. You can also enter exact names below (* for all).")
+            .hint("Applies the role to topics, groups and transactional IDs with this prefix. You can also enter exact \
+                names below (* for all).")
             .text())
         div.row {
             (field(visit, "topic", "Topic").text())

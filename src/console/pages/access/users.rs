@@ -59,7 +59,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         (card("Details", properties([("SCRAM credentials", mechanisms(user)), ("Roles", roles(&visit, user))])))
         @if rights.has_authorizer && !rights.is_super_user {
             (table)
-            p.muted { "If the user authenticates with a token, the ACLs of the token's groups also apply." }
+            p.muted { "If the user authenticates with a token, the ACLs of the groups listed in the token also apply." }
         }
     };
     let actions = html! {
@@ -104,12 +104,14 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
     let also = format!("Also remove the user's {} and {memberships}", counted(user.own_acls, "ACL"));
     let fields = html! {
         @if user.mechanisms.is_empty() {
-            p { "This user has no SCRAM credentials to delete, and can still authenticate as before." }
+            p { "This user has no SCRAM credentials to delete. Other authentication methods will keep working." }
         } @else {
-            p { "The SCRAM credentials will be deleted. Connections stay open until they must reauthenticate." }
+            p { "The SCRAM credentials will be deleted. Existing connections stay open until their next \
+                reauthentication." }
         }
         @if !bequest.is_empty() {
-            (field(&visit, "acls", &also).hint("If kept, they apply to any user with this name.").checkbox())
+            (field(&visit, "acls", &also).hint("If you keep these permissions, any future user with this name gets \
+                them.").checkbox())
         }
     };
     let (action, back) = (user_link(&visit, "delete", &user.name), user_link(&visit, "user", &user.name));

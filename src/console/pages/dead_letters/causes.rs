@@ -34,8 +34,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
             @if may_redrive {
                 div.row {
                     button.primary { "Preview redrive" }
-                    span.muted { "Select the errors to retry. If none are selected, all are retried. The preview sends \
-                                  nothing." }
+                    span.muted { "Select the errors to retry, or leave the selection empty to retry all. The preview \
+                        does not send any records." }
                 }
             }
         }
@@ -103,15 +103,17 @@ fn table(visit: &Visit, found: &LetterSurvey, may_redrive: bool) -> Markup {
 fn notes(plan: &RedrivePlan, found: &LetterSurvey) -> Markup {
     html! {
         @if found.unread > 0 {
-            (banner(Tone::Warn, &format!("Timed out with {} left to count", counted(found.unread, "offset")), html! {
-                p { "The remaining records will appear after you redrive the earlier records. To read the whole topic, \
-                     use ottla redrive." }
+            (banner(Tone::Warn, &format!("Counting timed out with {} left to \
+                read", counted(found.unread, "offset")), html! {
+                p { "Only the oldest records were counted. Redrive them to see the rest, or use ottla redrive to read \
+                    the whole topic." }
             }))
         }
         @if found.others > 0 { p.muted { "Not shown: " (counted(found.others, "record")) " with other causes." } }
         @if found.is_memory_hidden {
             p.muted {
-                "The counts include redriven records, because you are not authorized to describe group "
+                "The counts include records that were already redriven. To exclude them, you need Describe permission \
+                 on group "
                 (printable(&plan.memory)) "."
             }
         }

@@ -47,8 +47,9 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
     let body = html! {
         (verdict(&plan, &report))
         @if unread > 0 {
-            (banner(Tone::Warn, &format!("The dry run timed out with {} left", counted(unread, "offset")), html! {
-                p { "Run another redrive afterwards for the remaining records." }
+            (banner(Tone::Warn, &format!("The dry run timed out with {} left to \
+                read", counted(unread, "offset")), html! {
+                p { "After this redrive completes, run another one to send the remaining records." }
             }))
         }
         (sources(&visit, &report))

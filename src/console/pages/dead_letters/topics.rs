@@ -44,8 +44,10 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
             "No dead-letter topics",
             html! {
                 p {
-                    "A topic is listed here if it is a share group's " code { "errors.deadletterqueue.topic.name" }
-                    ", or if its name contains dlq, dlt or dead-letter, as is common with Connect, Streams and Spring."
+                    "This page lists the topics that share groups specify \
+                     in " code { "errors.deadletterqueue.topic.name" }
+                    ". It also lists topics whose names contain dlq, dlt or dead-letter, as is common with Connect, \
+                     Streams and Spring."
                 }
             },
         ))

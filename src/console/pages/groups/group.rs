@@ -57,7 +57,7 @@ fn figures(GroupOverview { lag, members, recent_rebalances, .. }: &GroupOverview
         div.stats {
             (stat("Lag", shown(lag.offsets.map(grouped)), html! { "offsets" @if !trend.is_empty() { ", " (trend) } }))
             (stat("Time lag", shown(lag.time_ms.map(time_span)), "age of the oldest unread record"))
-            @let limit = if lag.deletion_ms.is_some() { setting } else { "no known data at risk" };
+            @let limit = if lag.deletion_ms.is_some() { setting } else { "no upcoming deletion detected" };
             (stat("Unread records expire in", shown(lag.deletion_ms.map(time_span)), limit))
             (stat("Members", grouped(*members as u64), counted(*recent_rebalances, "rebalance") + " in the last hour"))
         }
@@ -113,7 +113,7 @@ fn rebalances(visit: &Visit, report: &GroupReport) -> Markup {
     let now_ms = visit.now_ms();
     let since = match report.counted_since_ms {
         Some(since_ms) => html! { "The coordinator started tracking rebalances " (moment(since_ms, now_ms)) "." },
-        None => html! { "The coordinator runs an earlier version that does not track rebalances." },
+        None => html! { "The coordinator runs an earlier Ottla version that does not track rebalances." },
     };
     Listing::titled("Rebalances", &report.rebalances)
         .column("Time", |rebalance| moment(rebalance.at_ms, now_ms))

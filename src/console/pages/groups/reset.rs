@@ -70,7 +70,9 @@ fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
     let (value, expected) = (visit.text("value"), |what: &str| PageFailure::invalid(format!("Value: expected {what}")));
     match visit.text("to") {
         // A value beside these would be ignored, and the person may have meant it.
-        "earliest" | "latest" if !value.is_empty() => Err(expected("no value when resetting to Earliest or Latest")),
+        "earliest" | "latest" if !value.is_empty() => {
+            Err(expected("an empty field when resetting to Earliest or Latest"))
+        }
         "earliest" => Ok(ResetTarget::Earliest),
         "latest" => Ok(ResetTarget::Latest),
         "time" => match ResetTarget::position(value, visit.now_ms()) {

@@ -103,7 +103,10 @@ fn nothing(visit: &Visit, selection: &RecordSelection) -> Markup {
     if !selection.failures.is_empty() || selection.unstable > 0 && offset_count(&selection.stored) == 0 {
         why("No records to show", "See the notice above for details.")
     } else if offset_count(&selection.ranges) > 0 {
-        why("No records here", "These offsets are transaction markers, aborted records or compacted records.")
+        why(
+            "No records here",
+            "These offsets belong to transaction markers, aborted records, or records removed by compaction.",
+        )
     } else if offset_count(&selection.stored) > 0 {
         why("No records in this range", "Try a different offset or time, or clear the filters.")
     } else if selection.stored.values().any(|range| range.end > 0) {

@@ -86,9 +86,7 @@ impl RecordFilter {
     pub(super) fn parse<'a>(given: impl Fn(&str) -> &'a str) -> Result<Option<RecordFilter>, String> {
         let [text, name, cause] = ["q", "name", "cause"].map(&given);
         if text.len().max(name.len()) > TEXT_BYTES_MAX {
-            return Err(format!(
-                "Search: the search text and the Name field are each limited to {TEXT_BYTES_MAX} bytes"
-            ));
+            return Err(format!("The Search and Name fields are each limited to {TEXT_BYTES_MAX} bytes"));
         }
         let cause = (!cause.is_empty()).then(|| u64::from_str_radix(cause, 16));
         let cause = cause.transpose().map_err(|_| "The URL has an invalid 'cause' parameter")?;

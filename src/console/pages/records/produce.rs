@@ -146,8 +146,8 @@ async fn copy(visit: &Visit, partition: &str, offset: &str) -> Result<RecordDraf
         (content.value.is_some() && parse_headers(&draft.headers).ok()? == content.headers).then_some(draft)
     });
     draft.await.ok_or_else(|| {
-        let why = "This record has binary data or nulls that the form cannot show. Download the record and use ottla \
-                   produce --json";
+        let why = "This record has binary data or nulls that the form cannot show. Download the record, then send it \
+            with ottla produce --json";
         PageFailure::invalid(why)
     })
 }
@@ -194,7 +194,8 @@ async fn form(visit: &Visit, count: usize, draft: Option<RecordDraft>) -> Consol
                 }
             }
             (field(visit, "headers", "Headers").initial(&draft.headers).hint("name: value, one per line").area(3))
-            (field(visit, "tombstone", "Tombstone").hint("Sends a null value. Compaction deletes the key.").checkbox())
+            (field(visit, "tombstone", "Tombstone").hint("Sends a null value, which deletes the key from a compacted \
+                topic.").checkbox())
             div.row {
                 button.primary { "Produce" }
                 a.button.quiet href=(records_link(visit, topic, &[])) { "Cancel" }

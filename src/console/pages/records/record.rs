@@ -88,7 +88,9 @@ async fn read(
         |why: &str| PageFailure::not_found(format!("{topic}-{partition} has no record at offset {offset}: {why}"));
     match client.ends(topic, partition).await? {
         (start, _) if offset < start => return Err(missing(&format!("records before offset {start} were deleted"))),
-        (_, end) if offset >= end => return Err(missing(&format!("the last stable offset is {end}"))),
+        (_, end) if offset >= end => {
+            return Err(missing(&format!("the readable records end before offset {end} (the last stable offset)")));
+        }
         _ => {}
     }
     let sieve = RecordSieve::new(visit, &client, topic, None).await;
@@ -103,8 +105,9 @@ async fn read(
 /// The error for a record that a scan has named and not read.
 pub(super) fn too_large(record: &str, sieve: &RecordSieve) -> PageFailure {
     let most = byte_size(sieve.record_bytes_max as u64);
-    let why = format!("{record} is larger than {most} (see ottla.memory.bytes) or has too many headers");
-    PageFailure::new(413, format!("{why}. Use ottla consume to read it"))
+    let why =
+        format!("{record} has too many headers or is larger than {most}, a limit derived from ottla.memory.bytes");
+    PageFailure::new(413, format!("{why}. Use ottla consume to read the record"))
 }
 
 async fn first_of(
@@ -162,7 +165,7 @@ fn body(
         @match original {
             Some(Ok(original)) => {
                 @if original.0.timestamp_ms > found.0.timestamp_ms.saturating_add(60_000) {
-                    (banner(Tone::Warn, "The record at the original offset is newer than this one", html! {
+                    (banner(Tone::Warn, "The record at the source offset is newer than this dead-letter record", html! {
                         p { "The source topic may have been recreated, so the record shown may not be the original." }
                     }))
                 }

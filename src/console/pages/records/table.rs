@@ -95,7 +95,8 @@ pub(super) fn choice_form(visit: &Visit, count: usize) -> Markup {
             }
         }
         @if !cause.is_empty() {
-            (banner(Tone::Plain, "Showing dead-letter records for one cause, including those already redriven", html! {
+            (banner(Tone::Plain, "Showing dead-letter records for the selected cause, including redriven \
+                records", html! {
                 @let causes = visit.link(&["dead-letters", "topic"]).with("name", &visit.parameters[0]);
                 p { a href=(causes) { "All causes" } }
             }))

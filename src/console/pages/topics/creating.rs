@@ -69,7 +69,8 @@ pub(super) async fn add_partitions(visit: Visit) -> PageOutcome {
 
 fn topic_form(visit: &Visit) -> ConsolePage {
     let name = field(visit, "name", "Name").hint("Letters, digits, dots, hyphens and underscores.");
-    let partitions = field(visit, "partitions", "Partitions").hint("Limits the number of active consumers in a group.");
+    let partitions = field(visit, "partitions", "Partitions")
+        .hint("A consumer group can have at most one active consumer per partition.");
     let replicas = field(visit, "replicas", "Replication factor").hint("Cannot exceed the number of brokers.");
     let more = field(visit, "settings", "Additional settings").hint("One KEY=VALUE per line.");
     ConsolePage::new(MenuEntry::TOPICS, "Create topic").body(html! {
@@ -108,8 +109,8 @@ fn plan(visit: &Visit) -> Result<TopicPlan, PageFailure> {
 
 fn partitions_form(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
     let next = (topic.partitions.len() + 1).to_string();
-    let effect = "Most keys will map to a different partition, so new records for a key may be consumed before \
-                  older ones. Existing records are not moved.";
+    let effect = "Most keys will map to a different partition, but existing records stay where they are. As a result, \
+        consumers may read a key's new records before its older ones.";
     action_page(visit, &topic.name, "Add partitions")
         .summary(html! { "The topic has " (counted(topic.partitions.len(), "partition")) "." })
         .body(html! {

@@ -91,7 +91,10 @@ fn summary(rows: &[TopicListRow<'_>]) -> String {
 fn nothing(visit: &Visit) -> Markup {
     if visit.caller.may_see(Operation::Describe, ResourceType::Topic, "*") {
         let first_record = command("echo hello | ottla produce orders");
-        return empty("No topics yet", html! { p { "Create one here, or produce a first record:" } (first_record) });
+        return empty(
+            "No topics yet",
+            html! { p { "Create a topic here, or produce a record from the command line:" } (first_record) },
+        );
     }
     let why = "Only topics you have permission to describe are shown. Ask an administrator for access.";
     empty("No topics to show", html! { p { (why) } a href=(visit.link(&["new-topic"])) { "Create topic" } })

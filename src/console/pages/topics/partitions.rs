@@ -71,7 +71,7 @@ fn figures(total: &TopicLoad, stored: Option<&TopicTierFacts>) -> Markup {
         div.stats {
             (stat("Size", byte_size(total.bytes), "excluding replication"))
             @if let Some(stored) = stored { (tier_parts::of_topic(stored)) }
-            (stat("Offsets", grouped(total.offsets), "from start to end"))
+            (stat("Offsets", grouped(total.offsets), "end offsets minus start offsets"))
             (stat("Bytes in", byte_rate(total.bytes_in_per_s), records))
             (stat("Bytes out", byte_rate(total.bytes_out_per_s), "to consumers"))
         }

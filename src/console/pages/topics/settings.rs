@@ -36,7 +36,10 @@ pub(super) async fn of_topic(visit: Visit) -> PageOutcome {
     }
     let summary = match configs.iter().filter(|config| config.effective.source == ConfigSource::Topic).count() {
         0 => "The topic has no overrides. All settings are inherited from the cluster.".to_owned(),
-        own => format!("The topic overrides {}. The rest are inherited from the cluster.", counted(own, "setting")),
+        own => format!(
+            "The topic overrides {}. All other settings are inherited from the cluster.",
+            counted(own, "setting")
+        ),
     };
     topic_page(&visit, &topic, "settings").summary(html! { (summary) }).body(table.render(&visit)).show()
 }
