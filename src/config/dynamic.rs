@@ -177,7 +177,8 @@ fn only_static(row: &SettingRow, text: &str) -> Option<&'static str> {
     }
     let is_placeholder = |rest: &str| rest.split_once('}').is_some_and(|(inside, _)| inside.contains(':'));
     (row.sensitive() && text.split("${").skip(1).any(is_placeholder)).then_some(
-        "has a placeholder, which is resolved only in static settings; its literal text would become the secret",
+        "contains a config provider placeholder. Placeholders are not resolved in dynamic settings, so the placeholder \
+         itself would become the secret",
     )
 }
 

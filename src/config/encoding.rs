@@ -36,7 +36,7 @@ fn from_utf16(bytes: &[u8], unit: fn([u8; 2]) -> u16) -> Result<String, String> 
     let text = char::decode_utf16(pairs.iter().copied().map(unit)).collect::<Result<String, _>>();
     match text {
         Ok(text) if rest.is_empty() => Ok(text),
-        _ => Err("the file starts as UTF-16 but contains invalid UTF-16 data: save it as UTF-8".into()),
+        _ => Err("the file appears to be encoded in UTF-16, but contains invalid UTF-16 data: save it as UTF-8".into()),
     }
 }
 
@@ -97,7 +97,7 @@ mod tests {
             assert!(error.contains(why), "{error}");
         };
         refused(b"\xff\xfe\0\0a\0\0\0", "UTF-32");
-        refused(b"\xff\xfea\0b", "starts as UTF-16");
+        refused(b"\xff\xfea\0b", "appears to be encoded in UTF-16");
         // What PowerShell's `>>` makes of a plain file.
         let appended = [b"a=1\nb=2\n".to_vec(), utf16("c=3\n", u16::to_le_bytes)].concat();
         refused(&appended, "line 3 contains NUL bytes and may be encoded in UTF-16");

@@ -94,7 +94,10 @@ pub fn dropped_backslashes(environment: &[(String, String)]) -> Vec<String> {
     let names = environment.iter().filter(|(name, value)| setting_name(name).is_some() && drops(value));
     names
         .map(|(name, _)| {
-            format!("{name} has a backslash that is dropped, as in Kafka's image; write it as two backslashes")
+            format!(
+                "{name} contains a single backslash, which is dropped, as in Kafka's Docker image. To keep the \
+                 backslash, double it"
+            )
         })
         .collect()
 }

@@ -362,7 +362,7 @@ impl Config {
             self.listeners.iter().filter(move |one| is_asked_for && one.protocol == SecurityProtocol::SaslSsl);
         listeners.filter(|one| !self.is_set_on(&one.name, None, KEY)).map(|ListenerSetting { name, .. }| {
             format!(
-                "`{KEY}` does not apply to SASL listener {name}, as in Kafka; set {} instead",
+                "as in Kafka, `{KEY}` does not apply to SASL listener {name}; set {} instead",
                 own_key(name, None, KEY)
             )
         })
@@ -377,7 +377,7 @@ impl Config {
         let lost = effective(&self.layers).into_keys().filter(|name| is_lost(name) && broker_row(name).is_some());
         let warning = |name: String| {
             let place = origins.place(&name, self.source_of(&name));
-            format!("`{name}`, set {place}, has no effect: its prefix must be an existing listener name in lowercase")
+            format!("`{name}`, set {place}, has no effect: the listener must exist, and its name must be lowercase")
         };
         lost.map(warning).collect()
     }
@@ -572,11 +572,10 @@ fn surprise(row: &SettingRow, text: &str) -> Option<&'static str> {
         return Some("is quoted; the quotes become part of the value");
     }
     if row.sensitive() && text.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
-        return Some("has a placeholder that config.providers cannot resolve; its literal text is used as the secret");
+        return Some("has a placeholder that config.providers cannot resolve; the placeholder becomes the secret");
     }
     let is_of_zookeeper = row.name == "authorizer.class.name" && !["", STANDARD_AUTHORIZER].contains(&trim(text));
-    is_of_zookeeper
-        .then_some("is treated as StandardAuthorizer; ACLs are not read from ZooKeeper, so import or mirror them")
+    is_of_zookeeper.then_some("is treated as StandardAuthorizer. ACLs in ZooKeeper are not read: import or mirror them")
 }
 
 fn is_quoted(text: &str) -> bool {

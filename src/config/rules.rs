@@ -172,7 +172,7 @@ fn parts(mut text: &str, units: &str) -> Option<i64> {
 pub fn web_address(name: &str, value: &SettingValue) -> Result<(), String> {
     match value {
         SettingValue::Text(text) if !text.is_empty() && HttpAddress::parse(text).is_none() => {
-            Err(invalid(name, value, "Expected {host}:{port}, such as localhost:8081, or empty to disable it"))
+            Err(invalid(name, value, "Expected {host}:{port}, such as localhost:8081, or empty for no listener"))
         }
         _ => Ok(()),
     }

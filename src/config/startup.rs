@@ -11,8 +11,8 @@ const HOUR_MS: i64 = 3_600_000;
 const MINUTE_MS: i64 = 60_000;
 
 /// The refusal of `ottla.encrypt=true` on a node that has no root key.
-pub(super) const NO_ROOT_KEY: &str = "ottla.encrypt=true needs a root key. Set ottla.encryption.root.key on every node \
-                                      (for example, to file:/etc/ottla/root.key) and restart the nodes first";
+pub(super) const NO_ROOT_KEY: &str = "ottla.encrypt=true needs a root key. First set ottla.encryption.root.key on \
+                                      every node, for example to file:/etc/ottla/root.key, and restart the nodes";
 
 impl BrokerSettings {
     /// `ottla.encryption.root.key`; `None` if it is empty. Never log it: a command may contain a token.

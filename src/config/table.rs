@@ -240,26 +240,28 @@ const THROTTLED: &str = "[partitionId]:[brokerId],... or *";
 const THREADS: &str = "all work runs on a shared thread pool";
 const NO_KERBEROS: &str = "Kerberos is not supported";
 const OF_KAFKA: &str = "only Kafka's built-in classes are recognized; any other class fails startup";
-const OF_JAVA: &str = "standard Java names are accepted but have no effect; any other value fails startup";
-const REFUSED: &str = "Java classes cannot be loaded, so setting this fails startup";
+const OF_JAVA: &str = "the standard Java values are accepted and ignored; any other value fails startup";
+const REFUSED: &str = "Java classes cannot be loaded, so startup fails if a class is specified";
 const BY_FACTOR: &str = "only sasl.login.refresh.window.factor determines when a token is refreshed";
 const UNSIGNED: &str = "assertions are not generated, only read from sasl.oauthbearer.assertion.file";
 const NO_WARMUP: &str = "warm-up tasks are not assigned, as in Kafka 4.4";
 const NO_JVM: &str = "Java classes cannot be loaded";
 const SMALL_INDEX: &str =
-    "there are no index files, but a low value makes tiered topics upload data in smaller pieces, as in Kafka";
+    "there are no index files; as in Kafka, a low value makes a tiered topic upload its data in smaller pieces";
 const NO_SEGMENTS: &str = "the storage engine does not use segment or index files";
 const SYNCED: &str = "records are synced to disk before they are acknowledged; see ottla.sync.before.ack";
 const NO_PURGATORY: &str = "completed requests are freed immediately";
 const LOADED_IN_STEPS: &str = "transaction state is loaded in fixed-size chunks";
 const METRICS: &str = "metrics are served over HTTP; see ottla.metrics.listener";
-const CONNECTING: &str = "connection setup is covered by the request timeout";
+const CONNECTING: &str = "the request timeout includes the time to connect";
 const METADATA_LOG: &str = "the controller quorum snapshots and prunes the metadata log automatically";
 const TIER_OWN: &str = "tiered storage is built in and does not use plugins; see ottla.tier.url";
 const TIER_POOLS: &str = "tiered storage does not use dedicated thread pools";
 const TIER_RATES: &str = "tiered storage rate limits do not use sample windows";
-const CHECKED_WHEN_PRODUCED: Honoured =
-    Partly("enforced only on produce; compaction and timestamp lookups handle stored records of any size");
+const CHECKED_WHEN_PRODUCED: Honoured = Partly(
+    "the limit applies only to produce requests; compaction and timestamp lookups can read stored records of \
+            any size",
+);
 const MOVES_MEASURED: &str = "the rate is always measured over 11 seconds";
 
 /// One row per broker key, in the order of the manual.
@@ -281,8 +283,8 @@ settings! {
 
     section "Log" {
         hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
-            "The delay after startup before the first retention check. The first check runs no later than \
-             log.retention.check.interval.ms after startup, unless you set this delay above its default.";
+            "The delay after startup before the first retention check. If log.retention.check.interval.ms is shorter, \
+             that interval is used instead. A delay above the default of 30 seconds is never shortened.";
     }
     section "Disk health" {
         "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
@@ -292,17 +294,19 @@ settings! {
             "The rate at which the scrubber, a background check for corruption, reads each data directory. While \
              clients are using the disk, the scrubber reads at a quarter of this rate. 0 disables the scrubber.";
         "ottla.scrub.interval.ms" ottla_scrub_interval_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The delay between scrubber passes.";
+            "The delay between scrubber passes. The scrubber is a background check for disk corruption.";
     }
     section "Tiered storage" {
         "ottla.tier.restore.point.retention.ms" ottla_tier_restore_point_retention_ms: i64 = "-1", AtLeast(-1),
             ClusterWide, Yes,
-            "How long older restore points and the objects they reference are retained. The upper limit is one third \
-             of ottla.reclaim.delay.max.ms. -1 normally means this upper limit. If ottla.tier.delete.delay.ms is below \
-             its default, -1 means six times that delay instead.";
+            "How long older restore points (copies of the cluster metadata in tiered storage) are retained, along with \
+             the objects they reference. The retention never exceeds one third of ottla.reclaim.delay.max.ms. -1 \
+             selects the retention automatically: 8 hours with the default settings, or six times \
+             ottla.tier.delete.delay.ms if you have lowered that setting.";
         "ottla.tier.metadata.runs" ottla_tier_metadata_runs: i32 = "8192", AtLeast(1), ClusterWide, Yes,
-            "How many uploaded offset ranges (runs) the cluster metadata tracks. The effective limit is at least two \
-             ranges per tiered partition. Older ranges are tracked by an index in the bucket.";
+            "The maximum number of uploaded offset ranges that are listed in the cluster metadata. Older ranges move \
+             to an index in the bucket. If this value is less than twice the number of tiered partitions, that larger \
+             number is used.";
         "ottla.tier.sse" ottla_tier_sse: Option<String> = null, OneOf(&["AES256", "aws:kms", "aws:kms:dsse"]), ReadOnly,
             Yes,
             "The server-side encryption to request for S3 uploads. Set it if the bucket policy requires it.";
@@ -314,8 +318,8 @@ settings! {
     }
     section "Console" {
         "ottla.console.oidc.id.token.enable" ottla_console_oidc_id_token_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether the console identifies the user from the ID token even when the access token is a JWT. The ID \
-             token is always used when the access token is opaque.";
+            "Whether the console always identifies the user from the OIDC ID token. If false, the console uses the ID \
+             token only when the access token is not a JWT.";
     }
     section "Schema registry and REST proxy" {
         "ottla.rest.url" ottla_rest_url: String = "",
@@ -450,7 +454,8 @@ settings! {
             AtLeast(0), ReadOnly, Yes,
             "The delay before a connection is closed after failed authentication.";
         "request.timeout.ms" request_timeout_ms: i32 = "30000", Any, ReadOnly,
-            Partly("mainly limits how long a request waits for a metadata change"),
+            Partly("this setting mainly limits how long a request waits for a change to the cluster metadata to \
+                    complete"),
             "How long this broker waits for responses to its own requests.";
         "socket.connection.setup.timeout.ms" socket_connection_setup_timeout_ms: i64 = "10000", Any, ReadOnly,
             Ignored(CONNECTING),
@@ -525,14 +530,16 @@ settings! {
         "cordoned.log.dirs" cordoned_log_dirs: Vec<String> = "", Distinct, PerBroker, Yes,
             "The data directories in which no new replicas are placed.";
         "log.segment.bytes" log_segment_bytes: i32 = "1073741824", AtLeast(1048576), ClusterWide,
-            Partly("there are no segment files; this setting limits the batch size, how much recent data is exempt \
-                    from compaction, and how much data waits for upload to tiered storage"),
+            Partly("there are no segment files; this setting instead limits the size of a batch, the amount of recent \
+                    data that compaction skips, and the amount of data waiting to be uploaded to tiered storage"),
             "The maximum size of a log segment.";
         "log.roll.ms" log_roll_ms: Option<i64> = null, Any, ClusterWide,
-            Partly("there are no segment files; this setting limits the time span of records that expire together"),
+            Partly("there are no segment files; records expire in groups, and this setting limits the time span of \
+                    each group"),
             "The age at which a log segment is rolled. Defaults to log.roll.hours.";
         "log.roll.hours" log_roll_hours: i32 = "168", AtLeast(1), ReadOnly,
-            Partly("there are no segment files; this setting limits the time span of records that expire together"),
+            Partly("there are no segment files; records expire in groups, and this setting limits the time span of \
+                    each group"),
             "The age at which a log segment is rolled, in hours.";
         "log.roll.jitter.ms" log_roll_jitter_ms: Option<i64> = null, Any, ClusterWide, Ignored(NO_SEGMENTS),
             "The maximum random jitter applied to the segment roll time. Defaults to log.roll.jitter.hours.";
@@ -581,7 +588,7 @@ settings! {
             Ignored("logs do not need recovery at startup"),
             "The number of threads that recover each data directory at startup.";
         "log.dir.failure.timeout.ms" log_dir_failure_timeout_ms: i64 = "30000", AtLeast(1), ReadOnly,
-            Ignored("failed directories are reported in every heartbeat, with no time limit"),
+            Ignored("the broker keeps reporting a failed data directory in every heartbeat"),
             "How long a broker keeps trying to report a failed data directory to the controller.";
         "num.replica.alter.log.dirs.threads" num_replica_alter_log_dirs_threads: Option<i32> = null, Any, ReadOnly,
             Yes,
@@ -685,12 +692,13 @@ settings! {
         "offsets.topic.num.partitions" offsets_topic_num_partitions: i32 = "50", AtLeast(1), ReadOnly, Yes,
             "The partition count of __consumer_offsets.";
         "offsets.topic.segment.bytes" offsets_topic_segment_bytes: i32 = "104857600", AtLeast(1), ReadOnly,
-            Partly("there are no segment files; this setting limits the batch size and how much recent data is exempt \
-                    from compaction"),
+            Partly("there are no segment files; this setting instead limits the size of a batch and the amount of \
+                    recent data that compaction skips"),
             "The segment size of __consumer_offsets.";
         "offsets.topic.compression.codec" offsets_topic_compression_codec: i32 = "0", Between(0, 4), ReadOnly, Yes,
             "The compression codec of __consumer_offsets: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd). A \
-             group's state must fit in one batch, so large groups need compression.";
+             group's state is written as one batch, so a large group may need compression to stay within the batch \
+             size limit.";
         "offsets.load.buffer.size" offsets_load_buffer_size: i32 = "5242880", AtLeast(1), ReadOnly,
             Ignored("groups are loaded in fixed-size chunks"),
             "The read buffer size for loading groups and offsets, in bytes.";
@@ -714,8 +722,8 @@ settings! {
         "group.coordinator.rebalance.protocols"
             group_coordinator_rebalance_protocols: Vec<String> = "classic,consumer,streams",
             NonEmptyListOf(GROUP_TYPES), ReadOnly, Yes,
-            "The enabled group types. A type may also require the group.version or streams.version feature. \
-             `classic` and `share` are enabled whether or not they are listed.";
+            "The enabled group types. `classic` and `share` are always enabled, even if they are not listed. The other \
+             types also depend on the group.version and streams.version features.";
         "group.coordinator.threads" group_coordinator_threads: i32 = "4", AtLeast(1), ReadOnly, Ignored(THREADS),
             "The number of group coordinator threads.";
         "group.coordinator.background.threads" group_coordinator_background_threads: i32 = "2", AtLeast(1), ReadOnly,
@@ -753,8 +761,8 @@ settings! {
             "The server-side assignors available to consumer groups. The first is the default.";
         "group.consumer.migration.policy" group_consumer_migration_policy: String = "bidirectional",
             OneOfAnyCase(MIGRATIONS), ReadOnly, Yes,
-            "Whether a group can be converted from the classic protocol to the consumer protocol (upgrade), \
-             back (downgrade), or in both directions.";
+            "The directions in which a group can be converted between protocols. An upgrade converts a classic group \
+             to the consumer protocol, and a downgrade converts it back.";
         "group.consumer.assignment.interval.ms" group_consumer_assignment_interval_ms: i32 = "1000", AtLeast(0),
             ClusterWide, Yes,
             "The minimum time between assignment computations for a consumer group.";
@@ -977,7 +985,8 @@ settings! {
             "Whether transactional writes are verified with the transaction coordinator before they are appended.";
         "transaction.two.phase.commit.enable" transaction_two_phase_commit_enable: bool = "false", Any, ReadOnly,
             Yes,
-            "Whether producers can take part in two-phase commits. Such transactions never time out.";
+            "Whether producers can take part in two-phase commits. A transaction that uses two-phase commit never \
+             times out.";
         "producer.id.expiration.ms" producer_id_expiration_ms: i32 = "86400000", AtLeast(1), ClusterWide, Yes,
             "How long a producer ID can be inactive before its sequence numbers are discarded.";
         hidden "producer.id.expiration.check.interval.ms" producer_id_expiration_check_interval_ms: i32 = "600000",
@@ -1130,7 +1139,8 @@ settings! {
         "telemetry.max.bytes" telemetry_max_bytes: i32 = "1048576", AtLeast(1), ReadOnly, Yes,
             "The maximum size of the metrics that a client can push in one request.";
         "metadata.log.dir" metadata_log_dir: Option<String> = null, Any, ReadOnly,
-            Ignored("metadata is stored in the first data directory that was configured at the node's initial startup"),
+            Ignored("metadata is stored in the directory that was listed first in log.dirs when the node first \
+                     started"),
             "The directory for the cluster metadata log.";
         "metadata.log.segment.bytes" metadata_log_segment_bytes: i32 = "1073741824", AtLeast(8388608), ReadOnly,
             Ignored(NO_SEGMENTS),
@@ -1154,7 +1164,7 @@ settings! {
             Ignored("an idle controller does not write records"),
             "The interval at which an idle controller writes a no-op record.";
         "remote.log.storage.system.enable" remote_log_storage_system_enable: bool = "false", Any, ReadOnly,
-            Ignored("set ottla.tier.url to enable tiered storage; this setting is then reported as true"),
+            Ignored("tiered storage is enabled by ottla.tier.url, and this setting only reports whether it is enabled"),
             "Whether tiered storage is enabled on the broker.";
         "log.local.retention.ms" log_local_retention_ms: i64 = "-2", AtLeast(-2), ClusterWide, Yes,
             "How long records stay on local disk in a tiered topic. -2 uses log.retention.ms.";
@@ -1402,12 +1412,12 @@ settings! {
         "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, ClusterWide, Yes,
             "Whether replicas acknowledge a record as soon as it is in memory, as Kafka does, instead of waiting until \
              it is synced to disk. The record can be lost if all replicas crash. Transactions, compacted topics and \
-             internal topics always wait for the sync. Before you enable this setting, upgrade every controller to a \
-             version that supports it.";
+             internal topics always wait for the sync. Every controller must run a version that supports this setting \
+             before you enable it.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
-            "Whether the broker uses spare disk bandwidth to rewrite stored batches so that each partition's data is \
-             contiguous. This speeds up reads of a single partition on a broker that hosts many partitions. If false, \
-             only batches smaller than 4 KiB are rewritten.";
+            "Whether the broker rewrites stored batches so that each partition's data is contiguous on disk. The \
+             rewrite uses spare disk bandwidth. It speeds up reading one partition on a broker that hosts many. \
+             Batches smaller than 4 KiB are rewritten even if this setting is false.";
         "ottla.authorizer.log.rate.max" ottla_authorizer_log_rate_max: i32 = "100", AtLeast(1), ReadOnly, Yes,
             "The maximum number of authorization denials logged per second. Further denials are not logged, but the \
              next log line reports their number.";
@@ -1419,41 +1429,43 @@ settings! {
              produce requests are rejected with a retriable error. 0 disables the reserve. -1 means 1 GiB or 5% of the \
              volume, whichever is less.";
         "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
-            "The percentage of idle memory that each cache can borrow, beyond its configured size, to serve lagging \
-             consumers. The memory is released when it is needed elsewhere. Container memory limits are respected.";
+            "The percentage of unused memory that each of the broker's caches can borrow to serve lagging consumers. \
+             Borrowed memory comes on top of the cache's configured size, and is released when it is needed elsewhere. \
+             Container memory limits are respected.";
         "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
-            "Whether up to 1 MiB of zeros is written ahead of small writes, so that fsync does not have to extend the \
-             file. This lowers median latency but raises 99th percentile latency. Disable it on copy-on-write file \
-             systems such as ZFS and Btrfs.";
+            "Whether the broker preallocates up to 1 MiB of a data file by writing zeros, so that small writes can be \
+             synced without extending the file. Preallocation lowers median latency but raises 99th percentile \
+             latency. Disable preallocation on copy-on-write file systems such as ZFS and Btrfs.";
         "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
             "The maximum decompressed size of a record batch. -1 means 100 times max.message.bytes, but at least 100 \
              MiB.";
         "ottla.memory.bytes" ottla_memory_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
             "The broker's memory limit, shared by requests, responses, caches and compaction. The minimum is 128 MiB. \
-             -1 uses the memory limit of the host or container, which also caps any other value.";
+             -1 uses the memory limit of the host or container. A higher value is reduced to that limit.";
         "ottla.metrics.listener" ottla_metrics_listener: String = "127.0.0.1:9404",
             Custom { check: rules::metrics_listener, allowed: "{host}:{port}, or empty" }, ReadOnly, Yes,
             "The address on which metrics are served over HTTP. An empty value disables the endpoint.";
         "ottla.old.request.versions.enable" ottla_old_request_versions_enable: bool = "false", Any, ClusterWide, Yes,
-            "Whether to accept the API versions that Kafka 3.9 supports and Kafka 4 removed. This setting does not \
-             apply to Produce and Fetch. Some old clients, such as sarama 1.38 with its default configuration, \
-             need the removed versions.";
+            "Whether the broker accepts the old API versions that were removed in Kafka 4.0. Some old clients need \
+             these versions, for example sarama 1.38 with its default configuration. This setting does not affect \
+             Produce and Fetch requests.";
         "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
-            "The size of the cache for batches read from disk, shared by lagging consumers. It can grow into idle \
-             memory when needed.";
+            "The size of the cache for batches read from disk, shared by lagging consumers. The cache can grow beyond \
+             this size by borrowing unused memory.";
         "ottla.reclaim.delay.max.ms" ottla_reclaim_delay_max_ms: i64 = "86400000", AtLeast(0), ClusterWide, Yes,
-            "The maximum time that deleted or compacted records remain in sealed (long-term) data files. Most are \
-             removed within minutes. A lower value causes more live data to be rewritten.";
+            "The maximum time that records remain in the broker's long-term data files after they are deleted or \
+             compacted away. Most records are removed within minutes. Removing records means rewriting the rest of \
+             their file, so a lower value causes more disk writes.";
         "ottla.sasl.oauthbearer.groups.claim" ottla_sasl_oauthbearer_groups_claim: Option<String> = null, Any,
             ReadOnly, Yes,
             "The token claim that lists the user's groups, such as `groups` or `realm_access.roles`. ACLs refer to \
              these groups as `Group:name`. If not set, clients belong to no groups.";
         "ottla.seal.delay.ms" ottla_seal_delay_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The maximum time before newly written batches are sealed (moved into long-term data files, grouped by \
-             partition). The broker normally seals batches earlier, while they are still in memory. A value above one \
-             minute disables this early sealing: each partition is stored more contiguously, but all data must be read \
-             back from disk.";
+            "The maximum time before new batches are moved into long-term data files, where they are grouped by \
+             partition. The broker normally moves batches sooner, while they are still in memory. With a value above \
+             one minute, the broker waits for the full delay. Each partition's data is then more contiguous, but the \
+             broker must read every batch back from disk to move it.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
             Ignored("requests are read as soon as they arrive"),
             "How long a producer's requests can accumulate in the socket before they are read.";
@@ -1462,52 +1474,55 @@ settings! {
              acknowledged records can be lost if a machine crashes.";
         "ottla.tail.cache.bytes" ottla_tail_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
             "The size of the cache for recently appended batches. This cache serves consumers near the end of the log. \
-             It shrinks when consumers keep up, and can grow into idle memory when a consumer falls behind.";
+             It shrinks when consumers keep up. When a consumer falls behind, the cache can grow beyond this size by \
+             borrowing unused memory.";
         "ottla.confirmed.directory.id" ottla_confirmed_directory_id: Option<String> = null,
             Custom { check: rules::confirmed_directory, allowed: "any, none, or a directory ID" }, ReadOnly, Yes,
             "Confirms that a voter in a static quorum may rejoin with an empty metadata directory, for example after a \
-             disk replacement. Specify the new directory's ID, `any` to confirm every directory, or `none` to confirm \
-             no directory. If not set, running `storage format` counts as confirmation. The container image sets \
-             `none` because it formats every empty volume automatically.";
+             disk replacement. The value is the new directory's ID, `any` (allow every empty directory) or `none` \
+             (allow no empty directory). By default, a directory is allowed if it was formatted with `storage format`. \
+             The container image formats empty volumes automatically, so it sets `none` to keep them from rejoining \
+             unconfirmed.";
         "ottla.initial.controllers" ottla_initial_controllers: Vec<String> = "",
             Custom { check: rules::voters, allowed: "{id}@{host}:{port},..." }, ReadOnly, Yes,
             "The initial voters of a dynamic quorum, as an alternative to `storage format --initial-controllers`. The \
-             quorum is created once all of these voters are running, provided that none of them has existing metadata. \
-             After that, a node with an empty directory joins as an observer.";
+             quorum is created when all of these voters are running and all of them have empty metadata directories. \
+             Once the quorum exists, a node that starts with an empty directory joins as an observer.";
         "ottla.unclean.start.enable" ottla_unclean_start_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether a broker starts even if acknowledged data is missing, such as a data directory or part of its \
-             metadata. The broker then serves the remaining data and deletes nothing. If false, startup fails with an \
-             error that lists what is missing.";
+            "Whether a broker starts even if some of its data is missing, such as a data directory or part of the \
+             metadata. If true, the broker serves the remaining data and deletes nothing. If false, startup fails with \
+             an error that lists what is missing.";
     }
     section "Draining and balancing" {
         "ottla.drain.brokers" ottla_drain_brokers: Vec<String> = "",
             Custom { check: rules::broker_ids, allowed: "broker IDs" }, ClusterWide, Yes,
-            "The IDs of the brokers being drained: their replicas are reassigned and they receive no new ones. Set by \
-             `ottla drain`; not allowed in the configuration file.";
+            "The IDs of the brokers that are being drained. A draining broker's replicas are moved to other brokers, \
+             and it receives no new replicas. `ottla drain` manages this setting, which is not allowed in the \
+             configuration file.";
         "ottla.balance.enable" ottla_balance_enable: bool = "false", Any, ClusterWide, Yes,
             "Whether the controller continuously balances replicas and leaders. Balancing moves replicas onto new \
              brokers and off full disks, and replaces the replicas of lost brokers.";
         "ottla.balance.once" ottla_balance_once: bool = "false", Any, ClusterWide, Yes,
-            "Starts a single balancing run. This setting is removed when the run completes. Set by `ottla balance`; \
-             not allowed in the configuration file.";
+            "Set to true by `ottla balance` to rebalance the cluster once, and removed when the rebalancing completes. \
+             This setting is not allowed in the configuration file.";
         "ottla.balance.once.replication.factor" ottla_balance_once_replication_factor: i16 = "1", AtLeast(1),
             ClusterWide, Yes,
-            "The minimum replication factor for the balancing run that ottla.balance.once starts. The run adds \
-             replicas to partitions that have fewer replicas than this. This setting is removed when the run \
-             completes.";
+            "The minimum replication factor that a one-time rebalancing (ottla.balance.once) establishes. Partitions \
+             with fewer replicas receive additional ones. This setting is removed when the rebalancing completes.";
         "ottla.balance.moves.max" ottla_balance_moves_max: i32 = "10", Between(1, 1000), ClusterWide, Yes,
             "The maximum number of reassignments that the controller runs concurrently across the cluster.";
         "ottla.balance.throttle.bytes.per.second" ottla_balance_throttle_bytes_per_second: i64 = "52428800",
             AtLeast(1), ClusterWide, Yes,
-            "The rate limit for draining and balancing traffic, per broker and in each direction. Records produced to \
-             a partition during its reassignment do not count against this limit.";
+            "The rate limit for the replica reassignments that drain or balance brokers. The limit applies separately \
+             to the data that each broker sends and receives. Records produced to a partition during its reassignment \
+             do not count against this limit.";
         "ottla.balance.disk.percent.max" ottla_balance_disk_percent_max: i32 = "85", Between(10, 100), ClusterWide, Yes,
-            "The maximum disk usage of a broker, in percent. The broker's capacity is calculated as the size of its \
-             replicas plus its free space. Reassignments never take a broker above this limit, and balancing moves \
-             replicas off brokers that exceed it.";
+            "The maximum disk usage of a broker, as a percentage of its capacity (the size of its replicas plus its \
+             free space). Automatic reassignments never fill a broker beyond this limit. If a broker is above the \
+             limit, balancing moves replicas off it.";
         "ottla.balance.broker.gone.ms" ottla_balance_broker_gone_ms: i64 = "1800000", AtLeast(0), ClusterWide, Yes,
-            "How long reassignments wait for a broker that is down. After this time, balancing replaces that broker's \
-             replicas with new replicas on other brokers.";
+            "How long a broker can be down before balancing treats it as lost and recreates its replicas on other \
+             brokers. Until then, reassignments wait for the broker to return.";
     }
     section "Tiered storage" {
         "ottla.tier.url" ottla_tier_url: String = "", Any, ReadOnly, Yes,
@@ -1525,8 +1540,8 @@ settings! {
              certificates are used.";
         "ottla.tier.credentials" ottla_tier_credentials: Option<String> = null,
             OneOf(&["keys", "environment", "file", "web-identity", "container", "instance"]), ReadOnly, Yes,
-            "The source of the object store credentials. There is no fallback to other sources. Not needed for a local \
-             directory.";
+            "Where the broker gets its credentials for the object store. Only the specified source is tried. This \
+             setting is not needed if ottla.tier.url is a local directory.";
         "ottla.tier.access.key.id" ottla_tier_access_key_id: String = "", Any, ReadOnly, Yes,
             "The S3 access key ID. Used with ottla.tier.credentials=keys.";
         "ottla.tier.secret.access.key" ottla_tier_secret_access_key: Option<Password> = null, Any, ReadOnly, Yes,
@@ -1539,8 +1554,8 @@ settings! {
             "The path to the credentials file. It is read for every request, so credentials can be rotated without a \
              restart. Used with ottla.tier.credentials=file.";
         "ottla.tier.credentials.endpoint" ottla_tier_credentials_endpoint: String = "", Any, ReadOnly, Yes,
-            "A custom endpoint for the token service or instance metadata service. Used when ottla.tier.credentials is \
-             web-identity or instance.";
+            "A custom endpoint from which object store credentials are obtained: the token service if \
+             ottla.tier.credentials=web-identity, or the instance metadata service if ottla.tier.credentials=instance.";
         "ottla.tier.copy.compacted" ottla_tier_copy_compacted: bool = "true", Any, ClusterWide, Yes,
             "Whether compacted topics are copied to tiered storage. The copies are used only to restore a cluster. \
              Internal topics are always copied.";
@@ -1552,37 +1567,37 @@ settings! {
             "How long an object stays in the bucket after it is no longer needed, so that reads in progress can \
              complete.";
         "ottla.tier.take.over" ottla_tier_take_over: i64 = "-1", AtLeast(-1), ClusterWide, Yes,
-            "Takes over tiered storage that another cluster owns. Use this setting only if the other cluster is \
-             permanently shut down. The value is the other cluster's generation number, which appears in the broker \
-             log. -1 disables takeover.";
+            "Lets this cluster take over a tiered storage location that another cluster owns. Use this setting only if \
+             the other cluster is permanently shut down. Set it to the owner's generation number, which the broker \
+             logs when it finds the location in use. -1 disables takeover.";
     }
     section "Encryption at rest" {
         "ottla.encryption.root.key" ottla_encryption_root_key: Option<Password> = null, Any, ReadOnly, Yes,
-            "The source of the root key: file:PATH, env:NAME or command:COMMAND. Once it is set, the metadata and \
-             internal topics are encrypted, and the node can no longer start without the key. If the source provides \
-             several keys, the first key is the current root key.";
+            "Where the node reads the root key for encryption at rest: file:PATH, env:NAME or command:COMMAND. Setting \
+             a root key encrypts the metadata and internal topics. From then on, the node cannot start without the \
+             key. If the source contains several keys, the first is the current one.";
         "ottla.encryption.key.ring" ottla_encryption_key_ring: String = "", Any, ReadOnly, Yes,
-            "The path to this node's key ring, a file that stores the node's keys, encrypted with the root key. The \
-             default is the file `key-ring` in the data directory that holds the metadata. Backups do not include the \
-             key ring and cannot be read without it.";
+            "The path to this node's key ring, the file that holds its encryption keys. The key ring is itself \
+             encrypted with the root key. The default is `key-ring` in the data directory that holds the metadata. A \
+             backup does not include the key ring, but you need the key ring to read the backup.";
         "ottla.encrypt" ottla_encrypt: bool = "false", Any, ClusterWide, Yes,
-            "Whether topics are encrypted by default. Encryption is recorded in each affected topic's own settings, so \
-             disabling this default later does not decrypt those topics. Requires ottla.encryption.root.key on every \
-             node.";
+            "Whether topics are encrypted by default. A topic that is encrypted by this default gets its own \
+             ottla.encrypt=true setting, so it stays encrypted if you later change the default. Requires \
+             ottla.encryption.root.key on every node.";
     }
     section "Mirrors" {
         hidden "mirror.metadata.refresh.interval.ms" mirror_metadata_refresh_interval_ms: i64 = "5000", AtLeast(100),
             ClusterWide, Yes,
-            "The interval at which a mirror syncs topics, settings, ACLs, quotas and consumer group offsets. The \
-             interval is extended if syncing takes more than 10% of the time.";
+            "The interval at which a mirror syncs topics, settings, ACLs, quotas and consumer group offsets. If syncs \
+             are slow, the interval is extended so that the mirror spends at most 10% of its time syncing.";
         hidden "mirror.num.replica.fetchers" mirror_num_replica_fetchers: i32 = "1", Between(1, 64), ClusterWide, Yes,
             "The number of fetch connections from this broker to each broker in the source cluster.";
         hidden "mirror.replication.throttled.rate" mirror_replication_throttled_rate: i64 = "9223372036854775807",
             AtLeast(1), ClusterWide, Yes,
             "The maximum rate at which a broker fetches for each mirror, in bytes per second.";
         "ottla.mirror.stop.quiet.ms" ottla_mirror_stop_quiet_ms: i64 = "1000", AtLeast(0), ClusterWide, Yes,
-            "During a mirror's cutover, how long the source cluster's end offsets must stay unchanged before the \
-             source is considered drained.";
+            "How long the source cluster's end offsets must stay unchanged during a mirror's cutover before the mirror \
+             concludes that producers have stopped.";
     }
     section "Console" {
         "ottla.console.listener" ottla_console_listener: String = "127.0.0.1:9480", WEB_ADDRESS, ReadOnly, Yes,
@@ -1593,15 +1608,15 @@ settings! {
             "The external URL of the console behind a reverse proxy, including the path, such as \
              `https://ops.example.com/kafka`.";
         "ottla.console.anonymous.enable" ottla_console_anonymous_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether the console can run without authentication on any address. If false, unauthenticated access is \
-             allowed only on a loopback address, or on an address that already has an unauthenticated Kafka listener.";
+            "Whether the console may accept unauthenticated users on any address. If false, it accepts them only on a \
+             loopback address, or on an address where a Kafka listener also accepts unauthenticated clients.";
         "ottla.console.session.timeout.ms" ottla_console_session_timeout_ms: i32 = "43200000", AtLeast(1000),
             ReadOnly, Yes,
             "The maximum lifetime of a console login session.";
         "ottla.console.oidc.client.id" ottla_console_oidc_client_id: String = "", Any, ReadOnly, Yes,
-            "The console's OIDC client ID, as registered with the identity provider that \
-             sasl.oauthbearer.expected.issuer specifies. The redirect URI is the console's URL followed by /oidc. An \
-             empty value disables OIDC login.";
+            "The client ID that the console uses for OIDC login. Register it with the identity provider named in \
+             sasl.oauthbearer.expected.issuer. The redirect URI is the console's URL followed by /oidc. An empty value \
+             disables OIDC login.";
         "ottla.console.oidc.client.secret" ottla_console_oidc_client_secret: Option<Password> = null, Any,
             ReadOnly, Yes,
             "The console's OIDC client secret. Not needed for a public client.";
@@ -1624,25 +1639,26 @@ settings! {
         "ottla.registry.mode.mutability" ottla_registry_mode_mutability: bool = "true", Any, ReadOnly, Yes,
             "Whether the mode of the registry or of a subject can be changed through the /mode endpoint.";
         "ottla.registry.group.id" ottla_registry_group_id: String = "schema-registry", Any, ReadOnly, Yes,
-            "The group ID that an external schema registry uses for leader election. While that group has members, \
-             Ottla's registry is read-only.";
+            "The group ID that an external schema registry, such as Confluent's, uses for leader election. While this \
+             group has members, Ottla assumes that the external registry is running, and its own registry is \
+             read-only.";
         "ottla.registry.timeout.ms" ottla_registry_timeout_ms: i32 = "10000", AtLeast(1), ReadOnly, Yes,
             "How long a registry request waits for the leader of the schemas topic.";
         "ottla.registry.versions.max" ottla_registry_versions_max: i64 = "1000000", AtLeast(0), ReadOnly, Yes,
             "The maximum number of schema versions across all subjects. Further versions are rejected.";
         "ottla.registry.bytes.max" ottla_registry_bytes_max: i64 = "268435456", AtLeast(0), ReadOnly, Yes,
-            "The maximum total size of all schemas and their configuration. Every node keeps this data in memory.";
+            "The maximum total size of the registry's schemas and settings. Every node keeps all of them in memory.";
         "ottla.registry.work.steps.max" ottla_registry_work_steps_max: i64 = "20000000", AtLeast(1), ReadOnly, Yes,
-            "The maximum number of processing steps for parsing a schema, checking its compatibility, or converting \
-             one record. Ten million steps take about one second.";
+            "Limits the CPU time spent on parsing one schema, checking its compatibility, or converting one record. \
+             The limit is a number of processing steps; ten million steps take about one second.";
         "ottla.rest.listener" ottla_rest_listener: String = "", WEB_ADDRESS, ReadOnly, Yes,
             "The address that the REST proxy listens on, typically with port 8082. An empty value disables the proxy.";
         "ottla.rest.consumer.instance.timeout.ms" ottla_rest_consumer_instance_timeout_ms: i32 = "300000", AtLeast(1),
             ReadOnly, Yes,
             "How long a REST proxy consumer instance can be idle before it is deleted.";
         "ottla.rest.consumer.instances.max" ottla_rest_consumer_instances_max: i32 = "1250", AtLeast(0), ReadOnly, Yes,
-            "The maximum number of REST proxy consumer instances on this node. A single authenticated principal can \
-             use up to 80% of them.";
+            "The maximum number of REST proxy consumer instances on this node. No authenticated principal can use more \
+             than 80% of this limit.";
         "ottla.rest.consumer.request.bytes.max" ottla_rest_consumer_request_bytes_max: i32 = "67108864", AtLeast(1),
             ReadOnly, Yes,
             "The maximum total size of the keys and values returned by one consume request.";
@@ -1650,9 +1666,9 @@ settings! {
             ReadOnly, Yes,
             "The maximum time that a consume request waits for records.";
         "ottla.http.allowed.hosts" ottla_http_allowed_hosts: Vec<String> = "", Any, ReadOnly, Yes,
-            "Additional hostnames that browsers and local clients can use to reach the console, schema registry and \
-             REST proxy. `*` allows all hostnames. IP addresses, advertised hosts and names that cannot exist in \
-             public DNS are always allowed.";
+            "Additional hostnames under which browsers and local clients can reach the console, schema registry and \
+             REST proxy. `*` allows all hostnames. You do not need to list IP addresses, advertised hostnames, or \
+             private names such as those ending in `.local` or `.internal`.";
         "ottla.http.login.listeners" ottla_http_login_listeners: Vec<String> = "", Any, ReadOnly, Yes,
             "The Kafka listeners whose authentication and TLS settings apply to the console, schema registry and REST \
              proxy. If empty, all client listeners are used.";
@@ -1753,8 +1769,8 @@ settings! {
         hidden "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, PerTopic, Yes,
             "Whether replicas acknowledge a record as soon as it is in memory, as Kafka does, instead of waiting until \
              it is synced to disk. The record can be lost if all replicas crash. Transactions, compacted topics and \
-             internal topics always wait for the sync. Before you enable this setting, upgrade every controller to a \
-             version that supports it.",
+             internal topics always wait for the sync. Every controller must run a version that supports this setting \
+             before you enable it.",
             from &[("ottla.ack.from.memory", 1)];
         hidden "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1),
             PerTopic, Yes,
@@ -1784,8 +1800,8 @@ settings! {
             "How long records are retained before they are deleted. -1 means no time limit.",
             from &[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)];
         "segment.bytes" segment_bytes: i32 = "1073741824", AtLeast(1048576), PerTopic,
-            Partly("there are no segment files; this setting limits the batch size, the size of each offset range \
-                    uploaded to tiered storage, and how much recent data is exempt from compaction"),
+            Partly("there are no segment files; this setting instead limits the size of a batch, the amount of recent \
+                    data that compaction skips, and the size of each offset range uploaded to tiered storage"),
             "The maximum size of a log segment.", from &[("log.segment.bytes", 1)];
         "segment.index.bytes" segment_index_bytes: i32 = "10485760", AtLeast(4), PerTopic, Partly(SMALL_INDEX),
             "The maximum size of a segment's offset index.", from &[("log.index.size.max.bytes", 1)];
@@ -1793,8 +1809,9 @@ settings! {
             "The maximum random jitter applied to the segment roll time.",
             from &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)];
         "segment.ms" segment_ms: i64 = "604800000", AtLeast(1), PerTopic,
-            Partly("there are no segment files; this setting limits the time span of records that expire together, and \
-                    how long new records wait before they can be compacted or uploaded to tiered storage"),
+            Partly("there are no segment files; records expire in groups, and this setting limits the time span of \
+                    each group. It also limits how long new records wait to be compacted or uploaded to tiered \
+                    storage"),
             "The age at which a log segment is rolled.", from &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)];
         "unclean.leader.election.enable" unclean_leader_election_enable: bool = "false", Any, PerTopic,
             Yes,
@@ -1816,32 +1833,33 @@ settings! {
     section "Schema validation" {
         hidden "confluent.key.schema.validation" confluent_key_schema_validation: bool = "false", Any,
             PerTopic, Yes,
-            "Whether a record is rejected unless its key carries the ID of a schema registered under the key's \
-             subject.";
+            "Whether the broker validates the schema ID in each record's key. If true, a record is accepted only if \
+             that schema is registered under the key's subject.";
         hidden "confluent.key.subject.name.strategy"
             confluent_key_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
-            "The subject naming strategy for record keys. Defaults to TopicNameStrategy unless the equivalent Redpanda \
-             setting is set.";
+            "The subject naming strategy for record keys. The default is TopicNameStrategy. If \
+             redpanda.key.subject.name.strategy is set, it takes precedence.";
         hidden "confluent.value.schema.validation" confluent_value_schema_validation: bool = "false", Any,
             PerTopic, Yes,
-            "Whether a record is rejected unless its value carries the ID of a schema registered under the value's \
-             subject.";
+            "Whether the broker validates the schema ID in each record's value. If true, a record is accepted only if \
+             that schema is registered under the value's subject.";
         hidden "confluent.value.subject.name.strategy"
             confluent_value_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
-            "The subject naming strategy for record values. Defaults to TopicNameStrategy unless the equivalent \
-             Redpanda setting is set.";
+            "The subject naming strategy for record values. The default is TopicNameStrategy. If \
+             redpanda.value.subject.name.strategy is set, it takes precedence.";
         hidden "redpanda.key.schema.id.validation" redpanda_key_schema_id_validation: bool = "false", Any,
             PerTopic, Yes,
-            "Equivalent to confluent.key.schema.validation.";
+            "Redpanda's name for confluent.key.schema.validation.";
         hidden "redpanda.key.subject.name.strategy"
             redpanda_key_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
-            "Equivalent to confluent.key.subject.name.strategy, and takes precedence over it.";
+            "Redpanda's name for confluent.key.subject.name.strategy. If both are set, this setting takes precedence.";
         hidden "redpanda.value.schema.id.validation" redpanda_value_schema_id_validation: bool = "false", Any,
             PerTopic, Yes,
-            "Equivalent to confluent.value.schema.validation.";
+            "Redpanda's name for confluent.value.schema.validation.";
         hidden "redpanda.value.subject.name.strategy"
             redpanda_value_subject_name_strategy: Option<SubjectStrategy> = null, STRATEGY, PerTopic, Yes,
-            "Equivalent to confluent.value.subject.name.strategy, and takes precedence over it.";
+            "Redpanda's name for confluent.value.subject.name.strategy. If both are set, this setting takes \
+             precedence.";
     }
 }
 
@@ -1884,12 +1902,12 @@ settings! {
             from &[("group.share.partition.max.record.locks", 1)];
         "share.auto.offset.reset" share_auto_offset_reset: String = "latest", AUTO_OFFSET_RESET, PerGroup,
             Yes,
-            "Where a share group starts reading a partition for the first time: at the earliest offset, at the latest \
-             offset, or a given duration in the past.";
+            "Where a share group starts when it first reads a partition: at the earliest offset, at the latest offset, \
+             or at a time that lies a given duration in the past.";
         "share.isolation.level" share_isolation_level: String = "read_uncommitted", OneOf(ISOLATIONS), PerGroup,
             Yes,
-            "Whether records from open or aborted transactions are delivered (read_uncommitted) or not \
-             (read_committed).";
+            "The isolation level of the share group. read_uncommitted also delivers records from open and aborted \
+             transactions; read_committed does not.";
         "share.renew.acknowledge.enable" share_renew_acknowledge_enable: bool = "true", Any, PerGroup,
             Yes,
             "Whether a share consumer can renew its lock on a record.";

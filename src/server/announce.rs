@@ -50,7 +50,7 @@ pub(super) fn announce(server: &Server, warnings: &[String], data: &[PathBuf], c
     }
     server.web.announce();
     if config.broker().ottla_sync_before_ack {
-        tracing::info!("records are synced to disk before they are acknowledged (acks=1 or all)");
+        tracing::info!("records are synced to disk before they are acknowledged, with both acks=1 and acks=all");
     } else {
         tracing::warn!(
             "ottla.sync.before.ack=false: acknowledged records survive a process crash, but not a machine crash"

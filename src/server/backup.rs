@@ -71,7 +71,7 @@ impl BackupSource {
         match self.lost + failed_since {
             0 => {}
             offline => {
-                return Err(failed(&format!("the backup would be incomplete (offline data directories: {offline})")));
+                return Err(failed(&format!("cannot take a complete backup (offline data directories: {offline})")));
             }
         }
         let begun_ms = env.wall_ms();

@@ -94,8 +94,9 @@ fn check_open(config: &Config, host: &str, bound: SocketAddr) -> Result<(), Stri
     let is_as_open = config.listeners().iter().any(|one| !one.controller && lends(&one.name) && covers(&one.host));
     if !is_as_open && !config.broker().ottla_console_anonymous_enable {
         return Err(
-            "the console would allow anonymous access on an address where no Kafka listener allows anonymous access. \
-             Enable authentication on the listeners, use 127.0.0.1, or set ottla.console.anonymous.enable=true"
+            "the console has no authentication, and no unauthenticated Kafka listener uses this address. Enable \
+             authentication on the Kafka listeners, or bind the console to 127.0.0.1. To allow anonymous access \
+             anyway, set ottla.console.anonymous.enable=true"
                 .into(),
         );
     }

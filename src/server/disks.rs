@@ -213,15 +213,15 @@ fn metadata_home(
         if let Some(file) = &survey.of_kafka {
             return Err(format!(
                 "log.dirs: {path} contains Apache Kafka data ({}). Nothing was changed. Use a separate directory for \
-                 Ottla. To copy the data, use `ottla import {path} --data-dir DIR` if Kafka is stopped, or `ottla \
-                 cluster-mirrors` if Kafka is running.",
+                 Ottla. To copy the data from a stopped Kafka broker, run `ottla import {path} --data-dir DIR`. To \
+                 copy it from a running cluster, use `ottla cluster-mirrors`.",
                 file.display()
             ));
         }
         if paths[*index].join(UNFINISHED_IMPORT).exists() {
             return Err(format!(
-                "log.dirs: {path} contains an unfinished import. Nothing was changed. Wait for `ottla import` or \
-                 `ottla restore-cluster` to finish, or run the command again."
+                "log.dirs: {path} contains an unfinished import. Nothing was changed. If `ottla import` or `ottla \
+                 restore-cluster` is still running, wait for it to finish. If it was interrupted, run it again."
             ));
         }
     }
@@ -257,7 +257,7 @@ fn metadata_home(
 
 /// The advice for an operator whose missing data is lost for good.
 pub(super) const UNCLEAN_START: &str = "If the data is permanently lost, set ottla.unclean.start.enable=true to start \
-     with what remains; this deletes nothing.";
+     with the remaining data. An unclean start deletes nothing.";
 
 /// Writes the identity of a directory that has none, and creates the folders that a crash must not take back.
 fn identify(
@@ -293,10 +293,10 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
         });
         let store = store.map_err(|failure| {
             format!(
-                "cannot read this node's metadata: {}: {failure}. Starting without it would lose topics, settings and \
-                 quorum votes. Nothing was changed. Restore the file from a copy, or restore a backup (ottla restore). \
-                 If other controllers have all the metadata, you can instead empty and format the directory. \
-                 {UNCLEAN_START}",
+                "cannot read this node's metadata: {}: {failure}. Nothing was changed. Starting without the metadata \
+                 would lose topics, settings and quorum votes. Restore the damaged file from a copy, or restore a \
+                 backup with `ottla restore`. If the other controllers have all the metadata, you can instead empty \
+                 and reformat this directory. {UNCLEAN_START}",
                 path.display()
             )
         });
@@ -331,8 +331,8 @@ fn agree(
         Some(id) => Ok(ClusterId::new(id)),
         None if !new.has_peers => Ok(env.random_uuid().into()),
         None => Err(format!(
-            "log.dirs: {} is empty and this node is part of a multi-node cluster: format it with the cluster ID (ottla \
-             storage format --cluster-id) or set CLUSTER_ID, for example to {}",
+            "log.dirs: {} is empty and this node is part of a multi-node cluster, so the cluster ID must be specified. \
+             Run `ottla storage format --cluster-id ID` or set CLUSTER_ID. For a new cluster, you can use the ID {}",
             locked.first().map(|(_, directory)| directory.path.display().to_string()).unwrap_or_default(),
             env.random_uuid()
         )),

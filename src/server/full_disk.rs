@@ -36,7 +36,8 @@ impl FullDiskFencing {
             (self.is_fenced, self.opposite_since) = (should, None);
             match should {
                 true => tracing::warn!(
-                    "the disk is full, asking the controller to fence this broker so that other replicas take over"
+                    "the disk is full; asking the controller to fence this broker so that leadership moves to other \
+                     brokers"
                 ),
                 false => tracing::info!(is_needed, "asking the controller to unfence this broker"),
             }

@@ -34,8 +34,8 @@ fn stale(stored: &[DirRegistration]) -> Option<String> {
     let stale = stored.iter().find(is_stale)?;
     let path = stale.path.display();
     Some(format!(
-        "{path} is older than the other data directories and may have been restored from an old copy: records \
-         acknowledged since then are missing from it. Restore the latest copy."
+        "{path} is older than the other data directories, so it may have been restored from an old copy. Recently \
+         acknowledged records are missing from this directory. Restore its latest copy."
     ))
 }
 
@@ -44,8 +44,8 @@ fn forgotten(stored: &[DirRegistration], image: &ClusterImage) -> Option<String>
     let newest = stored.iter().max_by_key(|dir| dir.epoch)?;
     let epoch = newest.epoch.filter(|&epoch| epoch >= image.index.next_offset)?;
     Some(format!(
-        "this node's metadata ends at offset {}, but {} has records from broker epoch {epoch}: the metadata was \
-         restored from an old copy, and topics created since then are missing from it. Restore the latest copy.",
+        "the metadata was restored from an old copy and lacks the topics created since. This node's metadata ends at \
+         offset {}, but {} has records from a later broker epoch ({epoch}). Restore the latest copy of the metadata.",
         image.index.next_offset,
         newest.path.display()
     ))
@@ -72,8 +72,8 @@ fn missing(partitions: &Partitions, stored: &[DirRegistration], image: &ClusterI
     let path = path.unwrap_or(Path::new("a data directory")).display();
     let more = if held.len() > NAMED_MAX { ", ..." } else { "" };
     Some(format!(
-        "{path} (directory.id {id}) is missing. It holds the only copy of {} partitions ({}{more}). Check that its \
-         disk is mounted and that it is listed in log.dirs.",
+        "{path} (directory.id {id}) is missing. It holds the only copy of {} partitions ({}{more}). Check that the \
+         disk is mounted and that the directory is listed in log.dirs.",
         held.len(),
         held.iter().take(NAMED_MAX).cloned().collect::<Vec<_>>().join(", ")
     ))

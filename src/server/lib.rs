@@ -641,7 +641,7 @@ async fn serve_metrics(env: &Env, config: &Config, collector: &Arc<Collector>) -
     }
     let parsed = wanted.rsplit_once(':').and_then(|(host, port)| Some((host, port.parse::<u16>().ok()?)));
     let (host, port) =
-        parsed.ok_or_else(|| format!("{KEY}={wanted}: expected host:port, or an empty value to disable it"))?;
+        parsed.ok_or_else(|| format!("{KEY}={wanted}: expected host:port, or an empty value to disable metrics"))?;
     match env.net().bind(host.trim_matches(['[', ']']), port).await {
         Ok(listener) => {
             let address = listener.local_addr().map_err(|failure| format!("{KEY}={wanted}: {failure}"))?;

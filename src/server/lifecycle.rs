@@ -239,8 +239,8 @@ impl LifecycleTask {
             if refused.code == ErrorCode::DuplicateBrokerRegistration && !std::mem::replace(&mut warned, true) {
                 tracing::warn!(
                     why = %refused,
-                    "duplicate broker registration: the previous session of this node.id has not expired yet \
-                     (broker.session.timeout.ms), retrying"
+                    "duplicate broker registration: an earlier session with this node.id is still active; retrying \
+                     until it expires (broker.session.timeout.ms)"
                 );
             } else if !std::mem::replace(&mut logged, true) && !warned {
                 tracing::info!(why = %refused, "unable to register with the controller yet, retrying");

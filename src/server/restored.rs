@@ -6,7 +6,7 @@ use ottla_metadata::{Metadata, QuorumSettings};
 use ottla_partitions::Partitions;
 use ottla_storage::dirs::is_unrecovered_copy;
 
-const ADVICE: &str = "To run this copy without the rest of its cluster, run `ottla recover --alone` first. To restore \
+const ADVICE: &str = "To use this node without the rest of its cluster, run `ottla recover --alone` first. To restore \
                       a whole cluster, run `ottla recover` on one node and `ottla recover --rejoin` on the others";
 
 /// True for a restored node that is the only voter, and therefore starts without `ottla recover`.
@@ -26,11 +26,13 @@ pub(super) fn check(partitions: &Partitions, metadata: &Metadata, quorum: &Quoru
     }
     let has_moved = voters.iter().any(|(node, known)| *node == partitions.node() && *known != quorum.endpoints);
     if has_moved && quorum.voters.len() <= 1 {
-        return Err(format!("log.dirs: {path} is a restored copy of one voter in a multi-voter quorum. {ADVICE}"));
+        return Err(format!(
+            "log.dirs: {path} was restored from a backup of one controller in a multi-controller cluster. {ADVICE}"
+        ));
     }
     tracing::warn!(
         %path,
-        "this directory is a restored copy of one node, so the node is waiting for the rest of its cluster. {ADVICE}"
+        "this node was restored from a backup and is waiting for the other nodes of its cluster. {ADVICE}"
     );
     Ok(())
 }

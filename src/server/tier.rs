@@ -19,7 +19,8 @@ pub(super) async fn start(services: &Arc<Services>, bucket: Option<Bucket>, clus
     let Some(bucket) = bucket.filter(|_| services.config.load().has_role("broker")) else { return Ok(()) };
     if restored::is_single_node_copy(&services.partitions, &services.metadata) {
         let given_up = give_up_claim(services).await;
-        given_up.map_err(|error| format!("cannot open tiered storage for a restored directory: {}", error.message))?;
+        given_up
+            .map_err(|error| format!("cannot open tiered storage after a restore from backup: {}", error.message))?;
     }
     let (env, config, partitions) = (services.env.clone(), services.config.clone(), services.partitions.clone());
     let root = partitions.key_ring().map(|ring| ring.root().clone());
