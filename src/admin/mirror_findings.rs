@@ -46,7 +46,9 @@ impl MirroredTopicFacts {
                 let end = of.late_end.unwrap_or_default();
                 (
                     MirrorTrouble::LeftBehind,
-                    format!("the partition had no leader during the forced cutover; the source ends at offset {end}"),
+                    format!(
+                        "the partition had no leader during the forced cutover; its end offset at the source is {end}"
+                    ),
                 )
             }
             (Some(late), _) if self.is_forced => {
@@ -56,7 +58,7 @@ impl MirroredTopicFacts {
                 let late = offsets_text(&late);
                 (
                     MirrorTrouble::Late,
-                    format!("{late} reached the source after the cutover and did not reach this cluster"),
+                    format!("{late} reached the source after the cutover, too late to be copied to this cluster"),
                 )
             }
             (None, Some(failure)) => (MirrorTrouble::Failed, failure.trim_end_matches('.').to_owned()),

@@ -111,14 +111,15 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
     };
     if let Some(TakenTopic { name, .. }) = deleted.iter().find(|it| is_chosen(it)) {
         return Err(invalid(format!(
-            "the source deleted {name} after it took over. Delete the topic here too, or skip it with --exclude"
+            "the source deleted {name} after the failover. Delete the topic here too, or skip it with --exclude"
         )));
     }
     topics.retain(is_chosen);
     if topics.is_empty() {
         return Err(invalid(
-            "the source has no stopped mirror of these topics. Run --stop on the cluster that took over, then run the \
-             failback on the original cluster. Use --start to copy topics that this cluster does not have"
+            "cannot fail back: the source has no stopped mirror of these topics. First run --stop on the cluster that \
+             you failed over to. Then run --failback on the original cluster. For topics that this cluster does not \
+             have, use --start instead"
                 .into(),
         ));
     }

@@ -14,19 +14,21 @@ use ottla_base::timestamps::timestamp_text;
 const COPIES: &str = "data that consumers have already read, and copies in other topics or clusters (dead-letter \
                       topics, changelogs, mirrors)";
 const MEMORY: &str = "the memory, swap and core dumps of running brokers";
-const OTHER_KEYS: &str = "the same data under other keys, and records with these keys produced after the job started";
+const OTHER_KEYS: &str =
+    "copies of the data under other record keys, and new records produced with the erased keys after the job started";
 const READABLE_BACKUPS: &str =
     "older backups, disk snapshots, older object versions and freed disk blocks: the records are still readable there";
-const OLD_RINGS: &str = "older copies of a key ring or of the tiered storage keys: they can decrypt older backups \
-                         until you rotate the root key and destroy the old one";
+const OLD_RINGS: &str = "older copies of the encryption keys (key rings and tiered storage keys). These copies can \
+                         decrypt older backups until you rotate the root key and destroy the old one";
 const PLAIN_BACKUPS: &str = "backups, snapshots and freed disk blocks from before the topic was encrypted";
-const OLD_ROOT: &str = "the old root key in its key source: remove it only if this receipt also lists every \
-                        controller-only node, and you no longer need any backup that depends on that key";
-const OTHER_ROOTS: &str = "the root keys listed above differ, so keep the old key: put the new key first in every \
-                           node's key source, restart the nodes that read it from an environment variable, and rotate \
-                           the root key again";
-const OLD_TIER: &str = "the bucket that this cluster previously used: ottla.tier.url is not set, so delete the \
-                        cluster's prefix in that bucket yourself";
+const OLD_ROOT: &str = "the old root key, which is still in the nodes' key source. Before you remove it, check that \
+                        this receipt lists every controller-only node. Keep the key as long as you need backups that \
+                        depend on it";
+const OTHER_ROOTS: &str = "the root keys listed above differ, so keep the old key for now. Put the new key first in \
+                           every node's key source. Restart any node that reads its keys from an environment variable. \
+                           Then rotate the root key again";
+const OLD_TIER: &str = "the bucket that this cluster previously used for tiered storage. The brokers cannot reach it \
+                        because ottla.tier.url is not set, so delete the cluster's prefix in that bucket yourself";
 const CHECK_KEYS: &str =
     "Keys must match byte for byte: check the topic name and the spelling and encoding of the keys";
 
@@ -60,7 +62,7 @@ impl Receipt {
         });
         let departed = |node| format!("node {node} left the cluster without running the job: wipe its disks");
         let mut not_reached: Vec<String> = awaited.chain(job.departed.iter().map(departed)).collect();
-        not_reached.extend(job.awaits_tier.then(|| "tiered storage has not finished".to_owned()));
+        not_reached.extend(job.awaits_tier.then(|| "tiered storage has not finished processing the job".to_owned()));
         if job.action == JobAction::RotateRoot && root_keys(&job).len() > 1 {
             not_reached.push(OTHER_ROOTS.to_owned());
         }

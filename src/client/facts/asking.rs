@@ -70,7 +70,7 @@ impl KafkaClient {
         };
         let response = self.negotiator.inquire(&broker, body, self.request_timeout).await;
         let answer = response.and_then(|response| {
-            let (head, rest) = AnswerHead::split(&response).ok_or_else(|| unreadable("it is too short"))?;
+            let (head, rest) = AnswerHead::split(&response).ok_or_else(|| unreadable("the response is too short"))?;
             if head.error_code == 0 {
                 return serde_json::from_slice(rest).map_err(|why| unreadable(&why.to_string()));
             }

@@ -15,7 +15,7 @@ use ottla_base::ids::BrokerId;
 
 /// The most rows that are requested from one broker at a time.
 const ROWS_A_REQUEST: usize = 20_000;
-const LOADING: &str = "some of its groups are still loading";
+const LOADING: &str = "the coordinator is still loading some groups";
 
 /// The groups of a cluster.
 #[derive(Clone, Default, Debug, Serialize)]

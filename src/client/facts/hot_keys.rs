@@ -92,7 +92,8 @@ impl KafkaClient {
             read += usize::from(is_read);
         }
         if read < planned {
-            let why = format!("{} of its {} could not be read in time", planned - read, counted(planned, "part"));
+            let why =
+                format!("{} of {} of the sample could not be read in time", planned - read, counted(planned, "part"));
             found.incomplete.get_or_insert(why);
         }
         Ok(found.with_keys(counts))

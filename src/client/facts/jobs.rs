@@ -39,7 +39,7 @@ impl KafkaClient {
             let behind = answers.iter().filter(|(_, list)| list.in_effect < id);
             let silent = unconfirmed.len();
             unconfirmed.extend(
-                behind.map(|(node, _)| SilentNode { node: *node, why: "it has not received the job yet".into() }),
+                behind.map(|(node, _)| SilentNode { node: *node, why: "the node has not received the job yet".into() }),
             );
             if unconfirmed.len() == silent || self.env().now() >= deadline {
                 return Ok(StartedJob { id, unconfirmed });

@@ -229,7 +229,7 @@ impl ProblemFinder<'_> {
             (
                 |node| node.condition(DISK_STALLED).is_some(),
                 ["has a stalled disk", "have stalled disks"],
-                "Check the disk: its replicas rejoin the ISR when it recovers",
+                "Check the disk. The replicas will rejoin the ISR when the disk recovers",
             ),
             (
                 |_| true,
@@ -274,12 +274,12 @@ impl ProblemFinder<'_> {
                 NodeStanding::NotReady => ("is not ready".into(), look),
                 NodeStanding::Silent if led > 0 => {
                     grade = ClusterGrade::Impaired;
-                    (format!("is not responding and leads {}", counted(led, "partition")), look)
+                    (format!("is not responding but is still the leader of {}", counted(led, "partition")), look)
                 }
                 NodeStanding::Silent if node.broker.is_some() => ("is not responding".into(), look),
                 _ if node.is_silent_voter => (
                     "is not responding, so the quorum can tolerate one fewer failure".into(),
-                    "Start the node, or remove it if the quorum is dynamic. Do not stop another voter until then",
+                    "Start the node, or remove it from a dynamic quorum. Do not stop another voter in the meantime",
                 ),
                 _ => return None,
             };

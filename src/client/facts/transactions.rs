@@ -97,7 +97,11 @@ impl KafkaClient {
         for (done, write) in writes.iter().enumerate() {
             self.write_abort_marker(write).await.map_err(|error| match done {
                 0 => error,
-                _ => error.about(format_args!("after aborting in {}, {}", counted(done, "partition"), place(write))),
+                _ => error.about(format_args!(
+                    "the transaction was aborted in {}, but the abort failed in {}",
+                    counted(done, "partition"),
+                    place(write)
+                )),
             })?;
         }
         Ok(writes)
@@ -296,13 +300,17 @@ impl UnendedTransaction {
         let restart = "To abort it now, start a producer with the same transactional.id";
         match (self.standing, self.timeout_ms) {
             (TransactionStanding::Hanging, _) => {
-                "No coordinator tracks it, so it stays open until it is aborted".into()
+                "No coordinator tracks the transaction, so it stays open until you abort it".into()
             }
-            (TransactionStanding::Unknown, _) => "A broker that may be its coordinator did not respond".into(),
+            (TransactionStanding::Unknown, _) => {
+                "One of the brokers did not respond, and it may be the transaction's coordinator".into()
+            }
             _ if self.state != "Ongoing" => {
-                "It has ended and its transaction markers are being written; check the partition leaders".into()
+                "The transaction has ended, but its markers are still being written. Check that the partition \
+                 leaders are available"
+                    .into()
             }
-            (_, None) => format!("It has no timeout: only its producer can end it. {restart}"),
+            (_, None) => format!("The transaction has no timeout: only its producer can end it. {restart}"),
             (_, Some(timeout_ms)) => {
                 let left = time_span(timeout_ms.saturating_sub(self.age_ms).max(1000));
                 format!("Unless its producer ends it, the coordinator will abort it in about {left}. {restart}")

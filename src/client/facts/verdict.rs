@@ -95,7 +95,8 @@ impl ClusterFindings {
     }
 
     fn all_is_well(&self, nodes: usize) -> String {
-        let scope = if self.source == StatusSource::Metadata { ", as far as your permissions show" } else { "" };
+        let scope =
+            if self.source == StatusSource::Metadata { ", based on what you are authorized to see" } else { "" };
         let nodes = if nodes == 1 { "its node is up".into() } else { format!("all {nodes} nodes are up") };
         let partitions = match self.survey.partitions {
             0 => String::new(),
@@ -199,7 +200,7 @@ mod tests {
     fn the_sentence_names_the_gravest_problem_and_its_cause() {
         use ClusterGrade::*;
         check(&[], |_, _| {}, Well, "The cluster is healthy: all 4 nodes are up, and all 6 partitions are in sync");
-        check(&[2], |_, _| {}, Impaired, "Node 2 is not responding and leads 2 partitions");
+        check(&[2], |_, _| {}, Impaired, "Node 2 is not responding but is still the leader of 2 partitions");
         check(&[3], |_, report| fence(report), Degraded, "6 partitions are under-replicated because node 3 is down");
         let offline = |_, report: &mut NodeReport| {
             fence(report);

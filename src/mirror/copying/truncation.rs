@@ -107,7 +107,7 @@ async fn step(
     }
     if partition.tier_figures().is_some_and(|it| it.runs > 0 && it.tier_end > cut || it.log_start > cut) {
         let why = format!(
-            "The log diverges from the source at offset {cut}, and tiered data cannot be truncated. Use --recover to \
+            "The log diverges from the source at offset {cut}, but tiered data cannot be truncated. Use --recover to \
              recreate the topic here and copy it again."
         );
         let failure = MirrorFailure { cure: MirrorCure::CopyAnew, at: at.from, why };

@@ -148,7 +148,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     wanted.retain(|acl| link.settings.acls.has(acl) && (!was_handed_over(acl) || is_of_a_mirror(acl)));
     wanted.retain(|acl| {
         let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
-        let fate = if is_older { "older than the mirror, so it is copied" } else { "skipped as a cutover write fence" };
+        let fate = if is_older { "older than the mirror, so it is copied" } else { "skipped as part of the cutover" };
         if may_be_fence(acl) {
             notices.leave_out(Some(&acl.pattern.name), format!("the ACL that denies Write to User:* is {fate}"));
         }
@@ -174,10 +174,8 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         .cloned()
         .partition(|acl| was_revoked.contains(&format!("{REVOKED}{acl}")));
     for acl in &revoked {
-        notices.fail(
-            None,
-            format!("this cluster deleted {acl} before the failover. Delete the ACL at the source, or add it here"),
-        );
+        let why = format!("this cluster deleted {acl} before the failover, but the source still has it");
+        notices.fail(None, format!("{why}. Delete the ACL at the source, or add it again here"));
     }
     let gone = has.difference(&wanted).filter(|acl| made.contains(&acl.to_string())).filter(follows);
     let gone: Vec<AclFilter> = gone.map(AclFilter::exactly).collect();
@@ -222,7 +220,10 @@ async fn copy_quotas(link: &MirrorLink, local: &KafkaClient, notices: &mut Notic
         let [theirs, ours] = [&wanted, &has].map(|quotas| quotas.get(owner));
         if ours.is_some() && !made.contains(&quota_note(owner)) {
             if theirs.is_some_and(|theirs| Some(theirs) != ours) {
-                notices.leave_out(None, format!("{owner} keeps its existing quotas in this cluster"));
+                notices.leave_out(
+                    None,
+                    format!("{owner} keeps its existing quotas in this cluster; the source's quotas are not copied"),
+                );
             }
             continue;
         }

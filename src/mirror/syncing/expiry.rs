@@ -33,8 +33,8 @@ pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopi
         }
         for (topic, (unread, limits)) in by_topic.into_iter().filter(|(_, (unread, _))| *unread > 0) {
             let text = format!(
-                "after cutover, retention will delete {} of {topic} that the group has not read. Set {} on the source \
-                 topic to keep them",
+                "after cutover, retention will delete {} of {topic} that the group has not read. To keep these \
+                 records, set {} on the source topic",
                 counted(unread, "record"),
                 limits.remedy()
             );

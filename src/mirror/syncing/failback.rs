@@ -67,8 +67,11 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
     };
     Box::pin(steps).await.unwrap_or_else(|why| notices.fail(None, why));
     for name in names(Saving) {
-        notices
-            .fail(Some(&name), "copying is paused until the diverged records are saved with `--failback --save FILE`");
+        notices.fail(
+            Some(&name),
+            "copying is paused until the records that only this cluster has are saved with \
+                                `--failback --save FILE`",
+        );
     }
     let _ = notices.publish(link);
 }
@@ -113,7 +116,8 @@ async fn rewind_groups(
             if let Some(code) =
                 codes.map_or_else(|why| Some(why.code()), |it| it.into_values().find(|it| it.is_error()))
             {
-                let why = format!("cannot rewind its offsets ({}): stop its members in this cluster", code.name());
+                let why =
+                    format!("cannot rewind the group's offsets ({}): stop its members in this cluster", code.name());
                 notices.add(MirrorNotice { group: Some(group.id.clone()), ..Area::Failback.error(None, why) }, true);
             }
         }

@@ -29,8 +29,8 @@ use ottla_client::{
 use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
 
 const GROUPS_AT_ONCE: usize = 64;
-const RESOLVE: &str = "Stop the group's members here and delete its offsets with `ottla groups delete`, or keep the \
-                       offsets by adding the group to groups.exclude with --alter";
+const RESOLVE: &str = "To use the source's offsets, stop the group's members in this cluster and run `ottla groups \
+                       delete`. To keep this cluster's offsets, add the group to groups.exclude with --alter";
 
 /// Which copy of the offsets this is.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -104,8 +104,8 @@ impl GroupCopier {
             let copied = positions.iter().filter(|(name, _)| seen.commits.contains_key(*name));
             if let repeats @ 1.. = copied.map(|(_, position)| position.repeats).sum::<i64>() {
                 let text = format!(
-                    "up to {} that the group already completed at the source will be redelivered here, unless the \
-                     group finishes all its records before cutover",
+                    "up to {} that the share group already processed at the source will be redelivered here. To avoid \
+                     this, let the group catch up before cutover",
                     counted(repeats, "record")
                 );
                 notices.add(MirrorNotice { is_error: false, ..about(&seen.listing.id, text) }, false);
@@ -166,7 +166,10 @@ impl GroupCopier {
             before.values_mut().for_each(|seen| seen.settled = None);
         }
         if let Some(name) = stable.iter().find(|name| view.original(name, &topics[*name]).is_err()) {
-            notices.fail(Some(name), "not found in the source's metadata, so its group offsets cannot be copied");
+            notices.fail(
+                Some(name),
+                "the topic was not found in the source's metadata, so its group offsets cannot be copied",
+            );
         }
         topics.retain(|name, note| view.original(name, note).is_ok());
         for (listing, commits) in listings.into_iter().zip(found) {
@@ -236,8 +239,10 @@ impl GroupCopier {
                         }
                     }
                     Ok(LeftOffsets { waiting, .. }) if !waiting.is_empty() => {
-                        let why =
-                            format!("its offset for {} will be copied once the mirror reaches that offset", waiting[0]);
+                        let why = format!(
+                            "the group's offset for {} will be copied once the mirror reaches that offset",
+                            waiting[0]
+                        );
                         notices.add(hint(why), waiting.iter().any(|name| writer.stopping.contains(&name.topic)));
                     }
                     Ok(_) => seen.settled = Some(now),
@@ -350,7 +355,7 @@ impl OffsetWriter<'_> {
                 }
                 OffsetFate::Keep => {
                     let (here, source) = (here.unwrap_or(-1), commit.offset);
-                    let why = format!("its offset for {name} is {here} in this cluster but {source} at the source");
+                    let why = format!("the offset for {name} is {here} in this cluster but {source} at the source");
                     left.kept.insert(name.topic.clone(), why);
                 }
                 OffsetFate::Wait => {}
@@ -375,7 +380,7 @@ impl OffsetWriter<'_> {
             Some((ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup, _)) => {
                 let differing =
                     offsets.iter().filter(|(name, offset)| here.get(*name).map(|it| it.offset) != Some(**offset));
-                let why = |name| format!("cannot copy its offset for {name}: the group has members in this cluster");
+                let why = |name| format!("cannot copy the offset for {name}: the group has members in this cluster");
                 left.kept.extend(differing.map(|(name, _)| (name.topic.clone(), why(name))));
                 return Ok(left);
             }
@@ -408,7 +413,7 @@ async fn copy_settings(link: &MirrorLink, local: &KafkaClient, notices: &mut Not
             Ok(_) => alter(local, ConfigResource::Group(id.clone()), &has, &wanted).await,
             Err(why) => Err(why.to_string()),
         };
-        altered.unwrap_or_else(|why| notices.add(about(id, format!("cannot copy its settings: {why}")), false));
+        altered.unwrap_or_else(|why| notices.add(about(id, format!("cannot copy the group's settings: {why}")), false));
     }
     Ok(())
 }

@@ -157,12 +157,13 @@ impl MirrorSyncer<'_> {
         let topics = self.topics.follow(link, view, &goals.definition).await;
         let settings = topic_settings::copy(link, local, view).await;
         let erasures = erasures::copy(link, local, view).await;
-        let access =
-            match failback::awaits_access(link) {
-                true => Err(Area::Failback
-                    .error(None, "ACLs and users are copied once failback has saved all diverged records")),
-                false => access::copy(link, local).await.and(self.users.copy(link, round == GroupRound::Last).await),
-            };
+        let access = match failback::awaits_access(link) {
+            true => Err(Area::Failback.error(
+                None,
+                "ACLs and users will be copied after failback has saved the records that only this cluster has",
+            )),
+            false => access::copy(link, local).await.and(self.users.copy(link, round == GroupRound::Last).await),
+        };
         let groups = self.groups.copy(link, local, round).await;
         expiry::announce(link, local, &self.groups).await;
         topics.and(settings).and(erasures).and(access).and(groups)

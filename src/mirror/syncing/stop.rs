@@ -62,7 +62,8 @@ impl DrainedStop {
         }
         match now - since >= quiet {
             true => Ok(()),
-            false => Err(Area::Source.error(None, "waiting for the source to be idle for ottla.mirror.stop.quiet.ms")),
+            false => Err(Area::Source
+                .error(None, "waiting until the source has received no records for ottla.mirror.stop.quiet.ms")),
         }
     }
 }
@@ -90,7 +91,7 @@ pub async fn check_identity(link: &MirrorLink, local: &KafkaClient, ends: &Parti
     for (name, verdict) in Box::pin(check_last_batches(link, local, filled.collect())).await {
         let why = match verdict {
             Ok(true) => continue,
-            Ok(false) => "ends with different records at the source".into(),
+            Ok(false) => "has different last records here and at the source".into(),
             Err(why) => format!("cannot be compared with the source: {why}"),
         };
         return Err(Area::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)));

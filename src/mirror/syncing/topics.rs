@@ -25,9 +25,10 @@ const PARTITIONS_AT_ONCE: usize = 2000;
 const HIDDEN_INTERVAL: Duration = Duration::from_secs(300);
 
 const EXCLUDE: &str = "add it to topics.exclude with --alter";
-const DELETED: &str = "The topic was deleted at the source. Use --stop --force to keep the copy, or delete it.";
-const REPLACED: &str = "The topic was deleted and recreated at the source. Use --stop --force to keep the old copy, or \
-     delete it to mirror the new topic.";
+const DELETED: &str = "The topic was deleted at the source. Use --stop --force to keep the copy, or delete the topic \
+                       in this cluster too.";
+const REPLACED: &str = "The topic was deleted and recreated at the source. Use --stop --force to keep the copy of the \
+                        old topic. To mirror the new topic instead, delete the copy.";
 
 /// What the last round has seen.
 #[derive(Default)]
@@ -64,16 +65,20 @@ impl TopicAdopter {
         for name in self.hidden(link, view, &is_chosen).await {
             notices.fail(
                 Some(name),
-                format!("the mirror's principal is not authorized to describe it: grant Describe, or {EXCLUDE}"),
+                format!(
+                    "cannot mirror the topic because the mirror's principal is not authorized to describe it. \
+                     Grant Describe, or {EXCLUDE}"
+                ),
             );
         }
         // A topic must not exist without its settings even for a moment.
         for (name, settings) in wanted(link, new.keys().copied(), &mut Notices::of(Area::Settings)).await {
             match settings {
                 Ok(settings) => adopted.push(told(link, name, new[name], settings)),
-                Err(why) => {
-                    notices.fail(Some(name), format!("not copied because its settings cannot be copied: {why}"))
-                }
+                Err(why) => notices.fail(
+                    Some(name),
+                    format!("the topic is not mirrored because its settings cannot be copied: {why}"),
+                ),
             }
         }
         while !adopted.is_empty() {
@@ -190,16 +195,26 @@ fn new_topics<'a>(
                 {
                     continue;
                 }
-                let what = if is_replaced { "it was recreated at" } else { "records reached" };
+                let what = if is_replaced {
+                    "the copy of this topic is outdated because it was recreated at"
+                } else {
+                    "records reached"
+                };
                 format!(
-                    "{what} the source after cutover. Delete the topic here and recopy it with --start, or {EXCLUDE}"
+                    "{what} the source after cutover. To copy the topic again, delete it here and use --start. \
+                     Otherwise, {EXCLUDE}"
                 )
             }
             (topic, Some(here), Some(note)) if here.id.0 == note.id => {
                 let has = here.partitions.iter().map(|it| it.replicas.len()).min().unwrap_or(0);
                 if let Some(wanted) = topic.as_ref().ok().map(|it| factor(link, it)).filter(|wanted| *wanted > has) {
                     let remedy = format!("Run `ottla balance --replication-factor {wanted}` to raise it");
-                    notices.leave_out(Some(name), format!("its replication factor is {has}, not {wanted}. {remedy}"));
+                    notices.leave_out(
+                        Some(name),
+                        format!(
+                            "the topic has too few replicas: its replication factor is {has}, not {wanted}. {remedy}"
+                        ),
+                    );
                 }
                 continue;
             }
@@ -207,7 +222,9 @@ fn new_topics<'a>(
                 "not copied because a topic with this name already exists in this cluster: delete or exclude it".into()
             }
             (_, None, Some(_)) => {
-                format!("deleted in this cluster after cutover. Use --start to copy it again, or {EXCLUDE}")
+                format!(
+                    "the topic was deleted in this cluster after cutover. Use --start to copy it again, or {EXCLUDE}"
+                )
             }
             (Err(code), ..) => format!("not copied because the source returned {}", code.name()),
             (Ok(_), ..) if link.settings.replication_factor > Some(brokers) => {

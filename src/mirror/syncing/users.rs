@@ -84,7 +84,8 @@ async fn copy_users(
     if !kept.is_empty() {
         let named = Vec::from_iter(kept.iter().take(NAMED_MAX).copied()).join(", ");
         let more = if kept.len() > NAMED_MAX { " and others" } else { "" };
-        notices.leave_out(None, format!("this cluster keeps its own SCRAM credentials for {named}{more}"));
+        let why = format!("this cluster keeps its own SCRAM credentials for {named}{more} instead of the source's");
+        notices.leave_out(None, why);
     }
     let is_super =
         |user: &str| config.broker().super_users.split(';').any(|it| it.trim().strip_prefix("User:") == Some(user));

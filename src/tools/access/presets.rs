@@ -44,7 +44,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "reader",
         aliases: &["consumer", "DeveloperRead"],
-        summary: "Consumes from its topics with its groups, resets group offsets, and reads the topics' schemas",
+        summary: "Consumes using the role's topics and groups. Can also reset offsets and read the topics' schemas",
         needs: &[ResourceType::Topic, ResourceType::Group],
         topics: &[Read, Describe, DescribeConfigs],
         groups: &[Read, Describe, DescribeConfigs],
@@ -54,7 +54,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "writer",
         aliases: &["producer", "DeveloperWrite"],
-        summary: "Produces to its topics, with or without transactions, and registers their schemas",
+        summary: "Produces to the role's topics, with or without transactions, and registers their schemas",
         needs: &[ResourceType::Topic],
         topics: &[Write, Describe, DescribeConfigs],
         groups: &[],
@@ -64,7 +64,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "manager",
         aliases: &["DeveloperManage"],
-        summary: "Creates, alters and deletes its topics and groups. Cannot read records",
+        summary: "Creates, alters and deletes the role's topics and groups. Cannot read records",
         needs: &[ResourceType::Topic],
         topics: MANAGE_TOPICS,
         groups: MANAGE_GROUPS,
@@ -74,7 +74,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "owner",
         aliases: &["developer", "ResourceOwner"],
-        summary: "Has full access to its resources. Can run Kafka Streams if application.id has the role's prefix",
+        summary: "Has full access to the role's resources. Can run Kafka Streams if application.id has the role's \
+                  prefix",
         needs: &[ResourceType::Topic],
         topics: &[All],
         groups: &[All],
@@ -94,7 +95,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "operator",
         aliases: &["ClusterAdmin"],
-        summary: "Manages all topics, groups, brokers and quotas. Can also change ACLs: reassignments require Alter",
+        summary: "Manages all topics, groups, brokers and quotas. Reassignments need Alter on the cluster, so this \
+                  role can also change ACLs",
         needs: &[],
         topics: MANAGE_TOPICS,
         groups: MANAGE_GROUPS,

@@ -62,11 +62,14 @@ impl ClusterAccess {
         let is_group = |principal: &String| principal.split_once(':').is_some_and(|(kind, _)| kind == GROUP);
         let has_groups = self.roles.values().flat_map(|role| &role.members).any(is_group);
         let dormant = format!(
-            "Found {} stored by an earlier version and not in effect. To activate a membership, review the role's \
+            "Ignoring {} stored by an earlier version of Ottla. To activate a membership, review the role's \
              permissions and assign the member again",
             counted(facts.dormant_count, "membership")
         );
-        let unread = format!("A role has a group as a member, but clients have no groups until {GROUPS_CLAIM} is set");
+        let unread = format!(
+            "A role is assigned to a user group, but this has no effect: clients have no groups \
+                              until {GROUPS_CLAIM} is set"
+        );
         let warnings = [(facts.dormant_count > 0, dormant), (has_groups && !facts.reads_groups, unread)];
         warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, sentence)| sentence).collect()
     }
@@ -74,8 +77,8 @@ impl ClusterAccess {
     /// What an administrator must know before a role is created, where new ACLs can take rights from other clients.
     pub fn closing_warning(&self) -> Option<&'static str> {
         self.facts.as_ref()?.allows_without_acl.then_some(
-            "allow.everyone.if.no.acl.found is set, so once the role has ACLs on a resource, clients without a \
-             matching ACL lose access to it",
+            "allow.everyone.if.no.acl.found is set, so resources without ACLs are open to all clients. Once this role \
+             adds ACLs to a resource, clients without a matching ACL lose access to it",
         )
     }
 
@@ -115,8 +118,8 @@ impl ClusterAccess {
                 || async { Ok(client.ask(Destination::Any, &inquiry).await?.roles.iter().any(|it| it == role)) };
             if !becomes_visible(client, counts).await {
                 return Err(AccessError::Invalid(format!(
-                    "The membership of {member} is stored but not yet in effect. If the active controller runs an \
-                     earlier version, assign the member again after the upgrade"
+                    "The membership of {member} is stored but not yet in effect. The active controller may run an \
+                     earlier version of Ottla. If so, upgrade it and assign the member again"
                 )));
             }
         }

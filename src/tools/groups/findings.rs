@@ -63,7 +63,7 @@ impl GroupReport {
         let has = if *members == 0 { "no members".into() } else { counted(*members, "member") };
         match lag.offsets {
             _ if state == "NotReady" => {
-                let advice = "A topic in its topology is missing or has the wrong number of partitions.";
+                let advice = "A topic in the Kafka Streams topology is missing or has the wrong number of partitions.";
                 finding(Troubled, "The application is not ready and has no tasks", advice)
             }
             _ if is_rebalancing(state) => finding(Troubled, "The group is rebalancing", ""),
@@ -76,7 +76,7 @@ impl GroupReport {
             None => finding(Neutral, &format!("The group has {has} and no committed offsets"), ""),
             Some(0) if *members == 0 => finding(Neutral, "The group has no members and no lag", ""),
             Some(_) if *members == 0 => {
-                let advice = "Start its consumers, or delete the group if it is no longer needed.";
+                let advice = "Start the group's consumers, or delete the group if it is no longer needed.";
                 finding(Troubled, &format!("The group has no members and is {}", behind(lag)), advice)
             }
             Some(_) => pace(lag),
@@ -99,8 +99,8 @@ pub fn rebalance_details(rebalance: &Rebalance) -> Vec<String> {
     let moved = rebalance.partitions_moved.map(|moved| format!(", moved {}", counted(moved, "partition")));
     let (moved, members) = (moved.unwrap_or_default(), counted(rebalance.members, "member"));
     let course = match rebalance.duration_ms {
-        Some(ms) => format!("It took {}{moved} and ended with {members}.", time_span(ms)),
-        None => "It is still in progress.".to_owned(),
+        Some(ms) => format!("The rebalance took {}{moved} and ended with {members}.", time_span(ms)),
+        None => "The rebalance is still in progress.".to_owned(),
     };
     let slowest = rebalance.slowest.as_ref().zip(rebalance.slowest_ms).filter(|(_, ms)| *ms >= 1000);
     let details = [
@@ -124,8 +124,8 @@ fn pace(lag: &GroupLag) -> GroupFinding {
             (Troubled, " and is falling further behind".into(), "Add consumers or partitions, or speed up processing.")
         }
         (LagTrend::Stalled, _) => {
-            let advice = "Its committed offsets are not advancing. Consumers may be stuck on a record or waiting for \
-                          an open transaction.";
+            let advice = "The group's committed offsets are not advancing. Consumers may be stuck on a record or \
+                          waiting for an open transaction.";
             (Troubled, " and has stalled".into(), advice)
         }
         (LagTrend::CaughtUp | LagTrend::Unknown, _) => (Neutral, String::new(), ""),
@@ -139,7 +139,7 @@ fn retention(lag: &GroupLag) -> Option<GroupFinding> {
             "The group missed {}: the records were deleted before it consumed them",
             counted(lag.lost, "offset")
         );
-        let advice = "Its consumers resume according to auto.offset.reset.";
+        let advice = "The group's consumers resume at the position that auto.offset.reset selects.";
         return Some(finding(GroupHealth::Losing, &sentence, advice));
     }
     // A group that keeps pace with a short retention is in no danger, until its lag is half of that retention.

@@ -47,7 +47,7 @@ pub fn notice(notice: &MirrorNotice) -> String {
 /// When the source has answered, and how many groups follow it.
 pub fn syncing(mirror: &MirrorFacts) -> String {
     let Some(sync) = &mirror.sync else {
-        return "No broker reports the sync status of topics, settings and groups".into();
+        return "The sync status of topics, settings and groups is unknown: no broker has reported it".into();
     };
     match sync.answered_ms {
         None => "The source has not responded yet".into(),

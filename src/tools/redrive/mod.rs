@@ -251,8 +251,9 @@ impl RedriveRun<'_> {
         }
         let is_full = || {
             format!(
-                "{}-{partition}: too many scattered records were skipped before offset {}, so group {} cannot track \
-                 further progress: redrive the skipped records, or specify another group with --memory",
+                "{}-{partition}: too many scattered records were skipped before offset {}. Their offsets no longer fit \
+                 in group {}, which stores the redrive's progress. Redrive the skipped records, or specify another \
+                 group with --memory",
                 plan.topic, offsets.start, plan.memory
             )
         };
@@ -313,7 +314,7 @@ impl RedriveRun<'_> {
         let plan = self.plan;
         let to = plan.to.as_ref().unwrap_or(&origin.topic);
         if to.is_empty() {
-            let remedy = if plan.is_from_console { "you can choose" } else { "--to can name" };
+            let remedy = if plan.is_from_console { "choose" } else { "use --to to specify" };
             return Ok(Some(Err(format!("the headers do not identify the original topic; {remedy} a destination"))));
         }
         let count @ 1.. = self.partition_count(to).await? else {

@@ -60,8 +60,8 @@ impl OriginalRecords {
                 "the original records in topic {topic} are blocked by an open transaction: try again after it completes"
             )),
             Some(found) if self.is_younger(client, &found, letter).await? => Err(format!(
-                "the records at the original offsets in topic {topic} are newer than the dead-letter records: the \
-                 topic was recreated, or its producers use future timestamps"
+                "the records at the original offsets in topic {topic} are newer than the dead-letter records, so they \
+                 may not be the originals. Either the topic was recreated, or its producers use future timestamps"
             )),
             Some(found) => Ok(found),
         })

@@ -38,9 +38,9 @@ const WHILE_FILLED: [(&str, &str); 3] =
 const DEFAULT_RETENTION_MS: i64 = 7 * 24 * 3_600_000;
 
 /// What to do about a topic that clients have created or written to.
-const ADVICE: &str = "Clients recreate a deleted topic unless auto.create.topics.enable=false. Stop the topic's \
-                      clients, delete the topic, and run this command again. Or keep the topic and restore under \
-                      another name with --as";
+const ADVICE: &str = "A client may have auto-created the topic (auto.create.topics.enable). Stop the topic's clients, \
+                      delete the topic, and run this command again. To keep the existing topic, restore under another \
+                      name with --as";
 
 /// What was restored.
 #[derive(Default)]
@@ -104,8 +104,8 @@ impl<'a> TopicRestore<'a> {
         self.live.configure(&backup.settings).await?;
         if let count @ 1.. = self.expired_records {
             self.restored.notes.push(format!(
-                "{count} records are older than retention.ms (7 days unless set on the topic) and will be deleted by \
-                 the next retention check. To keep them, set retention.ms=-1 now, or restore with --set retention.ms=-1"
+                "{count} records are older than retention.ms (7 days by default). The next retention check will delete \
+                 them. To keep them, set retention.ms=-1 on the topic now, or restore again with --set retention.ms=-1"
             ));
         }
         self.commit_offsets().await;

@@ -25,7 +25,7 @@ pub(super) async fn find_groups(
 ) {
     let versions = report.told("supported API versions", client.versions(Destination::Any).await);
     if versions.as_ref().is_some_and(|versions| !versions.contains_key(&DESCRIBE_PRODUCERS)) {
-        report.find(OLD_SOURCE, "it does not support DescribeProducers");
+        report.find(OLD_SOURCE, "the source does not support DescribeProducers");
     }
     let old_fetch = versions.and_then(|versions| Some(*versions.get(&FETCH)?.start()));
     let old_fetch = old_fetch.filter(|oldest| *oldest < FETCH_VERSION_MIN);
@@ -85,7 +85,7 @@ pub(super) async fn find_users(
     match source.token_owners().await {
         Ok(owners) if !owners.is_empty() => owners.iter().for_each(|owner| report.find_at(TOKENS, "owners", owner)),
         _ if has_token_secret => {
-            report.find_at(TOKENS, "owners", "tokens are enabled, but none are visible to this user")
+            report.find_at(TOKENS, "owners", "delegation tokens are enabled, but none are visible to this user")
         }
         Ok(_) => {}
         Err(error) => {

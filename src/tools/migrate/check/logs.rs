@@ -62,7 +62,9 @@ pub(super) async fn estimate(
     rate: Option<u64>,
     report: &mut MoveReport,
 ) {
-    let Some(sizes) = report.told("data size and hidden topics", inventory.sizes.as_ref().map_err(Clone::clone)) else {
+    let Some(sizes) =
+        report.told("data size, and topics hidden from this user", inventory.sizes.as_ref().map_err(Clone::clone))
+    else {
         return;
     };
     let (mut once, mut all) = (0_u64, 0_u64);

@@ -33,108 +33,114 @@ macro_rules! rules {
 
 rules! {
     DENIED Blocker "denied" "The user is not authorized to read everything that the mirror needs",
-        "Grant the user Describe, Read and DescribeConfigs on the topics, and Describe and DescribeConfigs on the \
-         groups and the cluster. Or skip the topics with --exclude.";
+        "Grant the user Describe and DescribeConfigs on the topics, the groups and the cluster. Also grant Read on the \
+         topics. Alternatively, skip the topics with --exclude.";
     UNREADABLE Blocker "unreadable" "Some of the data to migrate is unavailable on the source",
-        "Bring the brokers and partitions back online and run the check again. Or skip the topics with --exclude.";
+        "Bring the brokers and partitions back online and run the check again, or skip the topics with --exclude.";
     HANGING Blocker "hanging-transaction"
         "Hanging transactions block read_committed consumers, and the cutover would wait for them forever",
         "Abort each transaction on the source: kafka-transactions.sh abort --topic TOPIC --partition N --start-offset \
          OFFSET.";
     SECURITY_PLUGIN Blocker "security-plugin"
         "Authentication or authorization uses Java plugins, which Ottla cannot run",
-        "Use the built-in alternatives: ACLs, ssl.principal.mapping.rules, and PLAIN, SCRAM, OAUTHBEARER or client \
-         certificates.";
+        "Authenticate with PLAIN, SCRAM, OAUTHBEARER or client certificates instead. Use ACLs for authorization, and \
+         ssl.principal.mapping.rules to map certificates to principals.";
     ONLY_KERBEROS Blocker "only-kerberos" "Kerberos is the only SASL mechanism, and Ottla does not support it",
-        "Enable SCRAM or OAUTHBEARER on the source and switch the clients to it first.";
-    CLASH Blocker "topic-clash" "The target already has different topics with the same names",
-        "Delete them on the target, or skip them with --exclude.";
+        "Enable SCRAM or OAUTHBEARER on the source and switch the clients to that mechanism before you migrate.";
+    CLASH Blocker "topic-clash" "These topic names are already used by unrelated topics on the target",
+        "Delete these topics on the target, or skip them with --exclude.";
     NO_AUTHORIZER Blocker "no-authorizer"
         "The source has ACLs, but the target has no authorizer and would allow all requests",
         "Start the target with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer.";
     EXPIRING Blocker "unread-records-expire"
-        "Retention would delete unconsumed records after the migration: Kafka deletes whole segments, but Ottla \
-         deletes 1 MiB at a time",
-        "Apply the listed setting to each topic on the source, let the groups catch up, or delete unused groups.";
-    LOST_ENCRYPTION Blocker "lost-encryption" "The source encrypts these topics, but the target has no root key",
-        "Set ottla.encryption.root.key on the target. To store the copies in plaintext, add ottla.encrypt to the \
-         mirror's topic.properties.exclude.";
+        "Retention would delete unconsumed records after the migration. Kafka keeps expired records until it can \
+         delete their whole segment. Ottla deletes them sooner, in steps of 1 MiB",
+        "Apply the listed retention setting to each topic on the source. Alternatively, let the consumer groups catch \
+         up, or delete them if they are unused.";
+    LOST_ENCRYPTION Blocker "lost-encryption"
+        "The source encrypts these topics, but the target has no root encryption key",
+        "Set ottla.encryption.root.key on the target. To store these topics in plaintext instead, add ottla.encrypt to \
+         the mirror's topic.properties.exclude.";
 
     HOSTED_RIGHTS Task "hosted-permissions" "These permissions are not Kafka ACLs and are not migrated",
-        "Create users and ACLs for your applications on the target (`ottla users`, `ottla acls`). Hosted services also \
-         encrypt their disks; for encryption at rest on the target, set ottla.encrypt.";
+        "Create users and ACLs for your applications on the target (`ottla users`, `ottla acls`). If you rely on the \
+         hosted service's disk encryption, also set ottla.encrypt on the target.";
     UNCHECKED Task "unchecked" "Some items could not be checked",
-        "Run the check again as a user that is authorized to read them, or check them manually.";
+        "Run the check again as a user that is authorized to read these items, or check them manually.";
     OLD_SOURCE Task "old-source" "The source is older than Kafka 2.8, or is not Kafka",
         "Test the mirror with one topic and verify the result with `ottla migrate compare`.";
     USERS Task "scram-users" "SCRAM users are not migrated, because no API exposes their credentials",
         "Create each user with its password on the target (`ottla users`). Alternatively, `ottla import` reads the \
          credentials from Kafka's disks.";
-    MISSING_USERS Task "missing-users" "These SCRAM users of the source cannot authenticate on the target",
+    MISSING_USERS Task "missing-users" "These SCRAM users exist on the source but cannot authenticate on the target",
         "Create each user on the target with the same password and mechanism (`ottla users`).";
     TOKENS Task "delegation-tokens" "Delegation tokens are not migrated",
         "Set delegation.token.secret.key on the target and have the owners create new tokens there.";
     SUPER_USERS Task "super-users" "Super users are defined by a broker setting, not by ACLs, and are not migrated",
         "Copy super.users from the source's server.properties to the target's.";
     KERBEROS Task "kerberos" "Some clients may authenticate with Kerberos, which Ottla does not support",
-        "Switch those clients to another SASL mechanism first.";
+        "Switch Kerberos clients to another SASL mechanism before you migrate.";
     PLUGIN Task "plugin" "The brokers use Java plugins, which Ottla cannot run",
-        "Omit these settings on the target. ACLs, quotas and /metrics may be able to replace the plugins.";
+        "Omit the plugin settings on the target. Check whether ACLs, quotas or the /metrics endpoint can replace the \
+         plugins.";
     TIERED Task "tiered-storage"
-        "The source uses tiered storage; Ottla has its own tiered storage and cannot read Kafka's",
-        "The mirror copies remote data through the brokers. The size and time estimates cover only local disks, so add \
-         the remote data to them. Ottla's disks must be able to hold all the data: a mirrored topic is uploaded only \
-         after the cutover, and only with ottla.tier.url and remote.storage.enable set.";
+        "The source uses Kafka's tiered storage, whose format Ottla cannot read",
+        "The mirror fetches tiered data through the source's brokers. The size and time estimates do not include that \
+         data. The target's disks must hold all the data until the cutover. After the cutover, Ottla moves data to its \
+         own tiered storage if ottla.tier.url and remote.storage.enable are set.";
     BROKER_SETTINGS Task "broker-settings" "Broker settings are not migrated, and the target's values may differ",
         "Add the settings that you want to keep to the target's server.properties.";
     REFUSED_VALUE Task "refused-value" "Ottla rejects these values, so its defaults would apply",
-        "Change them on the source to values that Ottla accepts (see `ottla docs configuration`).";
+        "On the source, change these settings to values that Ottla accepts (see `ottla docs configuration`).";
     SHARE_GROUPS Task "share-groups"
-        "Only the start offsets of share groups are migrated: if a group has lag, records that it completed beyond \
-         those offsets are redelivered",
-        "Stop the producers and let the groups acknowledge all records before the cutover. This does not help if the \
-         source is older than Kafka 4.2, because earlier releases do not report share group lag.";
+        "Share groups with lag may receive acknowledged records again, because only their start offsets are migrated",
+        "Stop the producers and let the groups acknowledge all records before the cutover. This avoids redelivery only \
+         if the source runs Kafka 4.2 or later, which reports share group lag.";
     LONG_TRANSACTION Task "open-transaction"
         "Some transactions are still open, and the source cannot report whether they are hanging",
         "Run the check again later. A transaction is hanging if it is still open at the same offset after \
          transaction.max.timeout.ms.";
     OLD_CLIENTS Task "old-clients"
-        "Some group members have the client ID sarama; older sarama releases use API versions that Kafka 4 and Ottla \
-         have dropped",
-        "Set ottla.old.request.versions.enable=true on the target. Without it, sarama 1.38 never commits offsets, \
-         regardless of its Config.Version.";
+        "Some consumers appear to use sarama, judging by their client ID. Older sarama releases use API versions that \
+         Kafka 4 and Ottla have dropped",
+        "Set ottla.old.request.versions.enable=true on the target. Otherwise, sarama 1.38 cannot commit offsets, even \
+         if you change Config.Version in the client.";
 
     OLD_VERSIONS Note "old-request-versions"
-        "The source supports API versions that Kafka 4 and Ottla have dropped; no API reports whether clients use them",
-        "Check the JMX metric DeprecatedRequestsPerSec (Kafka 3.7 or later) or RequestsPerSec by version (earlier \
-         releases). ottla.old.request.versions.enable turns most of these versions back on.";
+        "The source supports API versions that Kafka 4 and Ottla have dropped. This check cannot detect whether your \
+         clients use them",
+        "Check the JMX metric DeprecatedRequestsPerSec on the source. Before Kafka 3.7, check RequestsPerSec for each \
+         API version instead. If clients use old versions, set ottla.old.request.versions.enable on the target, which \
+         enables most of them.";
     OLD_FORMATS Note "old-formats"
-        "Some records use message format v0 or v1; only the first batch of each partition was checked",
-        "The mirror converts them to v2 and preserves their offsets. Clients older than Kafka 0.11 cannot read v2.";
+        "Some records use message format v0 or v1 (only the first batch of each partition was checked)",
+        "The mirror converts these records to message format v2 and preserves their offsets. Clients older than Kafka \
+         0.11 cannot read v2.";
     LEFT_OUT Note "settings-left-out" "The mirror does not copy these topic settings",
-        "If you need one of these settings and Ottla supports it (`ottla docs configuration`), set it with `ottla \
-         configs` after the cutover.";
+        "After the cutover, use `ottla configs` to set any that you need. `ottla docs configuration` lists the \
+         supported settings.";
     INHERITED Note "inherited-settings"
-        "Topics inherit values from the source's brokers that differ from Ottla's defaults",
-        "The mirror sets these values on each topic if the target's default differs. For topics created after the \
-         cutover, change the target's defaults.";
+        "Some topics rely on source broker defaults that differ from Ottla's defaults",
+        "Where the target's default differs, the mirror copies the source's value as a topic override. To give new \
+         topics the same values, change the target's defaults.";
     NO_EFFECT Note "no-effect" "These settings have no effect in Ottla",
-        "For the settings that Ottla recognizes, `ottla docs configuration` explains why they have no effect.";
+        "See `ottla docs configuration`, which gives the reason for each setting that Ottla recognizes but ignores.";
     FUTURE_TIMESTAMPS Note "future-timestamps"
         "Like Kafka 4, Ottla rejects new records with timestamps more than one hour in the future",
-        "If producers send such records, increase log.message.timestamp.after.max.ms on the target.";
+        "If your producers use timestamps that far in the future, increase log.message.timestamp.after.max.ms on the \
+         target.";
     EXCLUDED Note "excluded-topics" "These topics are excluded and will not be migrated",
-        "To migrate them, change --exclude here and use the same patterns for topics.exclude in the mirror's settings.";
+        "To migrate these topics, change --exclude. Then set the mirror's topics.exclude to the same patterns.";
     EXPIRING_READ Note "records-expire"
-        "Retention will delete approximately this many records after the migration. No group is still waiting to \
-         consume them",
-        "To keep them, apply the listed setting to each topic on the source.";
+        "After the migration, retention will delete old records that no consumer group is waiting for. The counts are \
+         approximate",
+        "To keep these records, apply the listed retention setting to each topic on the source.";
     FENCES Note "fences" "These ACLs deny Write to all users",
-        "The mirror copies one of these ACLs only if it predates the mirror and does not cover all topics. Otherwise, \
-         the mirror assumes that the ACL blocks producers for the cutover, and skips it.";
+        "The mirror assumes that these ACLs were added to stop producers for the cutover, and skips them. It does copy \
+         an ACL that existed before the mirror and covers only some topics.";
     MIRRORED Note "already-there"
         "These topics already exist on the target with the same topic IDs: they were mirrored or imported",
-        "Run `ottla migrate compare` to verify that they are complete.";
+        "Run `ottla migrate compare` to verify that these topics were copied completely.";
     FEWER_REPLICAS Task "fewer-replicas"
         "Some topics have more replicas than the target has brokers, so their replication factor will be reduced",
         "Add brokers first, or increase the replication factor later with `ottla balance --replication-factor`.";

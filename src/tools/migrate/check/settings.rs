@@ -39,7 +39,7 @@ pub(super) fn judge_topic(report: &mut MoveReport, topic: &str, settings: &[Conf
         }
     }
     if value_of(settings, "message.timestamp.after.max.ms").is_none() {
-        report.find(FUTURE_TIMESTAMPS, "the source has no message.timestamp.after.max.ms");
+        report.find(FUTURE_TIMESTAMPS, "the source does not have the setting message.timestamp.after.max.ms");
     }
 }
 

@@ -28,7 +28,7 @@ pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicIn
     for topic in source.topics.iter().filter(|topic| topic.replication_factor() > brokers) {
         report.find_at(
             FEWER_REPLICAS,
-            format!("replication factor {} becomes {brokers}", topic.replication_factor()),
+            format!("replication factor {} will be reduced to {brokers}", topic.replication_factor()),
             &topic.name,
         );
     }

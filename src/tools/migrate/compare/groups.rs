@@ -56,7 +56,8 @@ pub(super) async fn compare_groups(
                         let positions = share_positions(clients[0], group).await.unwrap_or_default();
                         let compared = positions.iter().filter(|(name, _)| is_compared(&name.topic));
                         if let repeats @ 1.. = compared.map(|(_, position)| position.repeats).sum::<i64>() {
-                            let why = format!("the target may redeliver {}", counted(repeats, "completed record"));
+                            let why =
+                                format!("the target may redeliver {}", counted(repeats, "already processed record"));
                             report.leave_out(format_args!("group {id}"), why);
                         }
                     }

@@ -71,12 +71,12 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
             "there are no topics to compare, or this user is not authorized to describe any",
         );
     }
-    source
-        .excluded
-        .iter()
-        .for_each(|topic| report.leave_out(topic, "excluded by --exclude, or by topics.* in the source's settings"));
+    source.excluded.iter().for_each(|topic| {
+        report
+            .leave_out(topic, "excluded by --exclude, or by topics.include or topics.exclude in the source's settings")
+    });
     if let Err(error) = &source.sizes {
-        let why = format!("cannot determine whether any exist: {}", String::from(error.clone()));
+        let why = format!("cannot check for hidden topics or groups: {}", String::from(error.clone()));
         report.leave_out("source topics and groups hidden from this user", why);
     }
     for topic in source.topics.iter().filter(|topic| !target.hidden.contains(&topic.name)) {

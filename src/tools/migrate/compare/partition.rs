@@ -132,7 +132,7 @@ impl PartitionWalk {
             self.found.leave_out(&self.name, format_args!("{}: deleted on the target", span(&lacking)));
         } else if !lacking.is_empty() {
             let detail =
-                format!("the target's log starts after {}, which the source still has; {AFTER_STOP}", span(&lacking));
+                format!("the source still has {}, but the target's log starts later; {AFTER_STOP}", span(&lacking));
             self.differs(DiscrepancyKind::LogStart, lacking.start, detail);
         }
         (self.at, self.fetched) = (source.max(target), Default::default());
@@ -153,7 +153,7 @@ impl PartitionWalk {
         }
         let [source, target] = self.ends;
         let (beyond, ahead) = (self.end()..source.max(target), if source > target { Source } else { Target });
-        let only = format!("only {ahead} has reached {}", span(&beyond));
+        let only = format!("only {ahead} has {}", span(&beyond));
         match (ahead, self.moment) {
             _ if beyond.is_empty() => {}
             (Source, MoveMoment::WhileMirroring) | (Target, MoveMoment::AfterStop) => {
@@ -250,7 +250,7 @@ impl PartitionWalk {
         }
         for (count, why) in [
             (explained, "removed by compaction on the other side"),
-            (unchecked, "the topic is compacted, and newer records may supersede them, which was not checked"),
+            (unchecked, "compaction may have removed them on the other side, but this was not checked"),
         ] {
             if count > 0 {
                 self.found.leave_out(&self.name, format_args!("{} on one side only: {why}", counted(count, "record")));

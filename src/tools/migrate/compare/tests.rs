@@ -131,7 +131,7 @@ fn the_moment_says_which_side_may_be_ahead() {
         assert_eq!([check(long, short, false, moment), check(short, long, false, moment)], [behind, ahead]);
     }
     let report = walk([log(short), log(long)], [0, 0], false, AfterStop);
-    assert_eq!(report.not_compared[0].to_string(), "t-0: only the target has reached offset 1");
+    assert_eq!(report.not_compared[0].to_string(), "t-0: only the target has offset 1");
 }
 
 #[test]
