@@ -57,7 +57,7 @@ enum AclsAction {
     /// Add ACLs. Existing ACLs are left unchanged.
     #[command(group(ArgGroup::new("what").required(true).multiple(true).args(["operation", "producer", "consumer"])))]
     Add(AclChoiceArgs),
-    /// Remove the ACLs that `add` creates with the same flags, or all ACLs of a principal.
+    /// Remove ACLs. Use the same flags as for `add`, or --all to remove all of a principal's ACLs.
     #[command(group(
         ArgGroup::new("what").required(true).multiple(true).args(["operation", "producer", "consumer", "all"])
     ))]
@@ -98,7 +98,7 @@ struct AclResourceArgs {
     #[arg(long, value_name = "ID")]
     delegation_token: Vec<String>,
 
-    /// A user resource: the owner of delegation tokens, or a member of a role.
+    /// A user as the ACL's resource, for permissions on that user's delegation tokens or role membership.
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
 }

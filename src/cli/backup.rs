@@ -13,13 +13,13 @@ use ottla_config::Loaded;
 use ottla_server::{AdminCommand, AdminResponse, SOCKET};
 
 /// What is said of a backup that the broker has made and this command cannot find.
-const ELSEWHERE: &str = "backup not found: the broker wrote it to this path in its own file system. A container has a \
-    separate file system, and a systemd service has a private /tmp and /var/tmp, which are deleted when it stops. \
-    Choose a directory that both the broker and this command can access";
+const ELSEWHERE: &str = "backup not found: the broker wrote the backup, but this command cannot see it. Choose a \
+    directory that both can access. The broker may run in a container, which has its own file system. Under systemd, \
+    the broker has a private /tmp and /var/tmp, which are deleted when the service stops";
 
-const RING_NOT_COPIED: &str = "The backup is encrypted and does not include the key ring. Copy this node's key ring \
-    now (the file named key-ring in its data directory, or the path in ottla.encryption.key.ring), and store the copy \
-    separately from the backup.";
+const RING_NOT_COPIED: &str = "The backup is encrypted and does not include the key ring, which holds the encryption \
+    keys. Copy this node's key ring now, and store the copy separately from the backup. The key ring is the file \
+    key-ring in the data directory, unless ottla.encryption.key.ring sets another path.";
 const RING_NOT_RESTORED: &str = "The directories are encrypted. Before you start the node, set \
     ottla.encryption.root.key. Then either copy the node's current key ring to a file named key-ring in one of the \
     directories, or set ottla.encryption.key.ring to its path.";
@@ -37,7 +37,7 @@ const RING_NOT_RESTORED: &str = "The directories are encrypted. Before you start
 /// Exit codes: 0 success, 1 the backup failed, 2 the broker could not be reached.
 #[derive(Args)]
 pub(super) struct Backup {
-    /// An empty or new directory, which the broker can access at the same path.
+    /// An empty or new directory for the backup. The broker must be able to access it at the same path.
     #[arg(value_name = "DEST")]
     destination: PathBuf,
 
@@ -127,7 +127,10 @@ impl Restore {
             Err(why) => refuse(&why, 1),
             Ok(manifest) => {
                 let (node, cluster) = (manifest.node_id, manifest.cluster_id);
-                print_line(format!("restored node {node} of cluster {cluster} as of {} ms", manifest.begun_ms));
+                print_line(format!(
+                    "restored node {node} of cluster {cluster} as of Unix time {} ms",
+                    manifest.begun_ms
+                ));
                 if ottla_offline::is_encrypted(&self.directories) {
                     print_line(RING_NOT_RESTORED);
                 }

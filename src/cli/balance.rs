@@ -26,7 +26,7 @@ const GOES_ON: &str =
 #[command(after_help = "\
 Exit codes:
   0  the run started; with --wait, it completed
-  1  the request was rejected; with --wait, also if the run was cancelled or incomplete
+  1  the request was rejected, or (with --wait) the run was cancelled or left the cluster unbalanced
   2  invalid command line
 
 Examples:
@@ -36,7 +36,7 @@ Examples:
   ottla balance --status
   ottla configs set --cluster ottla.balance.enable=true")]
 pub(super) struct BalanceArgs {
-    /// Show progress until the run completes. Ctrl-C does not cancel the run
+    /// Show progress until balancing completes. Ctrl-C does not cancel balancing
     #[arg(long)]
     wait: bool,
 
@@ -49,7 +49,7 @@ pub(super) struct BalanceArgs {
     #[arg(long, conflicts_with_all = ["wait", "replication_factor", "dry_run", "throttle", "cancel"])]
     status: bool,
 
-    /// Cancel the run and its reassignments. Completed reassignments are not reverted
+    /// Cancel the balancing run and its reassignments. Completed reassignments are not reverted
     #[arg(long, conflicts_with_all = ["wait", "replication_factor", "dry_run", "throttle"])]
     cancel: bool,
 
@@ -126,13 +126,16 @@ impl BalanceArgs {
         self.shared.print_if_json(&next);
         if next.partitions_left > 0 {
             return Err(format!(
-                "The run ended with {} still to move: it was cancelled, or the cluster changed in the meantime. Run \
-                 `ottla balance` again.",
+                "The balancing run ended with {} still to move. Either it was cancelled, or the cluster changed while \
+                 it ran. Run `ottla balance` again.",
                 counted(next.partitions_left, "partition")
             ));
         }
         if !next.obstacles.is_empty() {
-            return Err(format!("The run ended, but could not fully balance the cluster.{}", reasons(&next.obstacles)));
+            return Err(format!(
+                "The balancing run ended, but could not fully balance the cluster.{}",
+                reasons(&next.obstacles)
+            ));
         }
         self.shared.say("The cluster is balanced");
         Ok(())

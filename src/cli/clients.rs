@@ -72,7 +72,7 @@ impl ClientsArgs {
                 );
             }
             if found.has_more {
-                print_error("ottla: warning: the list may be incomplete: a broker reached its tracking limit");
+                print_error("ottla: warning: the list may be incomplete: a broker has more clients than it can track");
             }
             let headings = ["CLIENT ID", "PRINCIPAL", "HOST", "SOFTWARE", "CONNECTED", "WRITES", "READS"];
             match (json, found.clients.is_empty()) {

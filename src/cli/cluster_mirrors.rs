@@ -59,9 +59,9 @@ which stores it. Defaults are shown in brackets.
 
 Exit codes:
   0  success, or nothing to do
-  1  the request was rejected, a pattern matched no topic, a topic did not appear, or a cutover did not
-     complete; with --describe: a partition failed, or the source received records after a cutover
-     without --force
+  1  the request was rejected, a pattern matched no topic, a mirrored topic was not created in time,
+     or a cutover did not complete. --describe also exits with 1 if a partition has failed, or if the
+     source has received records since a cutover that was not forced
   2  invalid command line
 
 Examples:
@@ -91,17 +91,16 @@ pub(super) struct ClusterMirrorsArgs {
     #[arg(long, value_name = "REGEX,...", value_delimiter = ',', requires = "mirror")]
     exclude: Vec<String>,
 
-    /// With --stop: cut over without waiting for the source. Uncopied records are left behind, and open transactions
+    /// With --stop: cut over immediately. Records that have not been mirrored yet are not copied, and open transactions
     /// are aborted
     #[arg(long)]
     force: bool,
 
-    /// With --failback: a new file in which to save the records that never reached the source, in `consume --json`
-    /// format
+    /// With --failback: save the records that exist only on this cluster to this new file, in `consume --json` format
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
 
-    /// How long to wait, such as 90s or 1h. The action continues after a timeout [default: 30s for --start, otherwise
+    /// How long to wait, such as 90s or 1h. A timeout does not cancel the action [default: 30s for --start, otherwise
     /// 10m]
     #[arg(long, value_name = "DURATION", value_parser = span)]
     timeout: Option<Duration>,
@@ -138,12 +137,14 @@ struct MirrorActionArgs {
     #[arg(long, help_heading = ACTIONS)]
     start: bool,
 
-    /// Cut over: wait until the source is idle and fully copied, then make all the topics writable together
+    /// Cut over: wait until writes to the source have stopped and all records are copied, then make all the mirrored
+    /// topics writable at the same time
     #[arg(long, help_heading = ACTIONS)]
     stop: bool,
 
-    /// Mirror back from the Ottla cluster that took over these topics, copying only the missing records. The local
-    /// topics become read-only. Records that never reached the source are saved to the --save file and then discarded
+    /// Fail back after a failover to another Ottla cluster, which is now the mirror's source. The local topics become
+    /// read-only, and only the records that they lack are copied. Records that exist only on this cluster are saved to
+    /// the --save file and then removed from the topics
     #[arg(long, help_heading = ACTIONS)]
     failback: bool,
 
@@ -155,12 +156,13 @@ struct MirrorActionArgs {
     #[arg(long, help_heading = ACTIONS)]
     resume: bool,
 
-    /// Resume failed partitions, accepting the data loss that `--describe --failed` reports
+    /// Resume mirroring the failed partitions, which can lose records. Run `--describe --failed` first to see what
+    /// would be lost
     #[arg(long, help_heading = ACTIONS)]
     recover: bool,
 
-    /// Delete a mirror whose topics are stopped. The topics are kept, and the source is no longer checked for records
-    /// written after the cutover
+    /// Delete a mirror after the cutover (--stop), keeping its topics. Ottla then stops checking whether clients still
+    /// write to the source
     #[arg(long, help_heading = ACTIONS)]
     delete: bool,
 
@@ -168,7 +170,7 @@ struct MirrorActionArgs {
     #[arg(long, help_heading = ACTIONS)]
     list: bool,
 
-    /// Show each topic's state and lag, any problems, and what was skipped
+    /// Show each mirrored topic's state and lag, any problems, and anything that was not copied
     #[arg(long, help_heading = ACTIONS)]
     describe: bool,
 }

@@ -104,7 +104,7 @@ struct ConfigOwnerArgs {
     #[arg(long, global = true, value_name = "NAME", help_heading = OWNER)]
     user: Option<String>,
 
-    /// A client ID's quotas; with --user, the quotas for that user and client ID.
+    /// A client ID's quotas. Combine with --user for the quotas of one user with this client ID.
     #[arg(long, global = true, value_name = "ID", help_heading = OWNER)]
     client_id: Option<String>,
 
@@ -167,7 +167,9 @@ impl ConfigsArgs {
         let mut configs = configs_of(client, of).await?;
         if let Some(key) = keys.iter().find(|key| !configs.iter().any(|config| config.effective.name == **key)) {
             return Err(match of {
-                ConfigResource::BrokerDefaults => format!("{key} is not set for the cluster: try --broker ID"),
+                ConfigResource::BrokerDefaults => {
+                    format!("{key} has no cluster-wide value: use --broker ID to see a broker's value")
+                }
                 _ => format!("{of} has no setting {key}"),
             });
         }

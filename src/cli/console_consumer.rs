@@ -39,7 +39,8 @@ pub(super) struct ConsoleConsumerArgs {
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
 
-    /// The topic to consume. A missing topic is created if the broker allows it; otherwise the command waits for it.
+    /// The topic to consume. If the topic does not exist, it is created automatically. If the broker does not allow
+    /// that, the command waits for the topic.
     #[arg(long, required_unless_present = "include")]
     topic: Option<String>,
 
@@ -89,11 +90,12 @@ pub(super) struct ConsoleConsumerArgs {
     #[arg(long, value_name = "CLASS", value_parser = FORMATTERS, hide_possible_values = true)]
     formatter: Option<String>,
 
-    /// The key deserializer: Kafka's class for String, Long, Integer, Short, Double or Float.
+    /// The key deserializer class. Kafka's String, Long, Integer, Short, Double and Float deserializers are supported.
     #[arg(long, value_name = "CLASS")]
     key_deserializer: Option<String>,
 
-    /// The value deserializer: Kafka's class for String, Long, Integer, Short, Double or Float.
+    /// The value deserializer class. Kafka's String, Long, Integer, Short, Double and Float deserializers are
+    /// supported.
     #[arg(long, value_name = "CLASS")]
     value_deserializer: Option<String>,
 
@@ -106,7 +108,7 @@ pub(super) struct ConsoleConsumerArgs {
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 
-    /// A client property, which overrides the file.
+    /// A client property. It takes precedence over the --command-config file.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     command_property: Vec<(String, String)>,
 
@@ -218,7 +220,7 @@ impl ConsoleConsumerArgs {
             return Err("--partition and the client property group.id cannot be used together".into());
         }
         let resets = if self.from_beginning { &["earliest"][..] } else { &["latest", "earliest", "none"] };
-        let because = |why| if self.from_beginning { format!("{why}, because of --from-beginning") } else { why };
+        let because = |why| if self.from_beginning { format!("{why} when --from-beginning is set") } else { why };
         let level = choice("isolation.level", &["read_uncommitted", "read_committed"])?;
         Ok(ConsoleChoices {
             group: groups.first().map(|group| group.trim().to_owned()),

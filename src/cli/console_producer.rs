@@ -64,7 +64,7 @@ pub(super) struct ConsoleProducerArgs {
     #[arg(long, value_name = "FILE")]
     command_config: Option<PathBuf>,
 
-    /// A client property, which overrides the file.
+    /// A client property. It takes precedence over the --command-config file.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     command_property: Vec<(String, String)>,
 

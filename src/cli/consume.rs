@@ -48,7 +48,7 @@ pub(super) struct ConsumeArgs {
     #[arg(long, short = 'b', conflicts_with_all = ["from", "last"], help_heading = RANGE)]
     from_beginning: bool,
 
-    /// Start from this position [default: end; with --until: start]
+    /// Start from this position [default: end, or start if --until is set]
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, conflicts_with = "last", help_heading = RANGE)]
     from: Option<String>,
 
@@ -72,7 +72,7 @@ pub(super) struct ConsumeArgs {
     #[arg(long, short = 'n', value_name = "N", help_heading = RANGE)]
     max_messages: Option<u64>,
 
-    /// Exit if no record arrives for this long, such as 500ms, 10s or 5m.
+    /// Exit if no record arrives within this time, such as 500ms, 10s or 5m.
     #[arg(long, value_name = "DURATION", value_parser = span, help_heading = RANGE)]
     timeout: Option<Duration>,
 

@@ -52,7 +52,7 @@ pub(super) struct DevArgs {
     #[arg(long)]
     json: bool,
 
-    /// Exit when the parent process, or the process with this PID, exits for any reason.
+    /// Exit when the parent process exits for any reason. With a PID, watch that process instead.
     #[arg(long, value_name = "PID", require_equals = true, value_parser = value_parser!(i32).range(1..))]
     exit_with_parent: Option<Option<i32>>,
 }

@@ -25,9 +25,11 @@ pub(super) struct Doctor {
     #[arg(value_name = "HOST:PORT")]
     address: Option<String>,
 
-    /// Also test writes: create a topic with a random name, produce to it with every codec and with idempotence, read
-    /// it back, and delete it. In a cluster, specify the broker's advertised address so that the broker can be made the
-    /// topic's leader.
+    /// Also test writes, using a temporary topic with a random name.
+    ///
+    /// The test produces records with every compression codec and with idempotence, reads them back, and deletes the
+    /// topic. In a cluster, specify the broker's advertised address. The command needs that address to make this broker
+    /// the topic's leader.
     #[arg(long)]
     write: bool,
 

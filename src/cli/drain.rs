@@ -46,7 +46,8 @@ pub(super) struct DrainArgs {
     #[arg(long)]
     wait: bool,
 
-    /// Wait, then remove each node from the quorum voters and unregister its broker. Safe to rerun if interrupted
+    /// Wait for the drain to complete, then unregister the brokers and remove the nodes from the controller quorum.
+    /// Safe to rerun if interrupted
     #[arg(long)]
     remove: bool,
 
@@ -126,7 +127,7 @@ impl DrainArgs {
             return Ok(ExitCode::SUCCESS);
         }
         let again = if self.remove { "finish the removal" } else { "keep waiting" };
-        let goes_on = format!("The drain continues. Rerun this command to {again}, or use --cancel to stop.");
+        let goes_on = format!("The drain continues. Rerun this command to {again}, or stop the drain with --cancel.");
         unless_interrupted(signals, &goes_on, Box::pin(self.finish(client, &leavers, &goes_on))).await
     }
 
@@ -183,8 +184,9 @@ impl DrainArgs {
 fn stuck(brokers: &[i32], obstacles: &[Obstacle]) -> String {
     let (reasons, ids) = (reasons(obstacles), id_list(brokers, " "));
     format!(
-        "The drain is stuck.{reasons}\nIt stays active, moves the replicas that it can, and resumes automatically once \
-         the problem is resolved. Until then, new topics get no replicas on draining brokers, so creating a topic that \
-         needs every broker fails. To cancel the drain, run `ottla drain {ids} --cancel`."
+        "The drain is stuck.{reasons}\nIt stays active and moves the replicas that it can. The remaining replicas move \
+         once the problem is resolved.\nDraining brokers get no new replicas, so you cannot create a topic whose \
+         replication factor exceeds the number of remaining brokers.\nTo cancel the drain, run `ottla drain {ids} \
+         --cancel`."
     )
 }

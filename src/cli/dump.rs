@@ -38,8 +38,9 @@ pub(super) struct DumpArgs {
     #[arg(long)]
     records: bool,
 
-    /// Print the metadata log instead: votes, snapshot, entries and their records. Passwords, authentication settings,
-    /// SCRAM credentials and the values of unknown settings are hidden.
+    /// Print the cluster metadata log instead of topic data: the quorum votes, the snapshot, and the log entries with
+    /// their records. Passwords, authentication settings, SCRAM credentials and the values of unknown settings are
+    /// hidden.
     #[arg(long)]
     metadata: bool,
 

@@ -18,9 +18,9 @@ use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_tools::receipt::root_keys;
 
-const SAME_ROOT: &str = "the root key has not changed, so do not remove the old key. List the new key first in the \
-    root key source of every node. If the source is an environment variable, restart the nodes and then add \
-    --restarted";
+const SAME_ROOT: &str = "the root key has not changed. Do not remove the old key yet. On every node, put the new key \
+    first in the file or other source that ottla.encryption.root.key names. If that source is an environment variable, \
+    restart the nodes and rerun with --restarted";
 const PRICE_OF_DELETED: &str = "All backups of deleted encrypted topics will become unreadable.";
 
 /// Show the status of encryption at rest, and rotate or retire keys.
@@ -60,7 +60,7 @@ enum EncryptionVerb {
         #[arg(long)]
         topic: String,
     },
-    /// Re-encrypt a topic with a new key and destroy its old keys, making the topic's older backups unreadable. Asks
+    /// Re-encrypt a topic with a new key and destroy its old keys. Older backups of the topic become unreadable. Asks
     /// for confirmation
     #[command(group(ArgGroup::new("whose").args(["topic", "deleted"]).required(true)))]
     Retire {
@@ -72,7 +72,8 @@ enum EncryptionVerb {
         #[arg(long)]
         deleted: bool,
     },
-    /// Rewrap all keys with a new root key. First list the new key before the old one in every node's root key source
+    /// Re-encrypt all data keys with a new root key. First, on every node, add the new key above the old one in the
+    /// source that ottla.encryption.root.key names
     RotateRoot {
         /// Proceed even if the root key fingerprint does not change. Use this if the nodes were already restarted with
         /// the new key
@@ -143,8 +144,8 @@ impl EncryptionArgs {
         let needed = needed_root_keys(&answers);
         let verdict = needed.iter().find(|it| !it.missing_on.is_empty()).map_or(Ok(ExitCode::SUCCESS), |it| {
             Err(format!(
-                "the bucket requires root key {}, which is missing on some nodes. Add it to the source of \
-                 ottla.encryption.root.key, after the current key",
+                "the bucket requires root key {}, which is missing on some nodes. Add this key after the current one \
+                 in the file or other source that ottla.encryption.root.key names",
                 it.tier.fingerprint
             ))
         });
@@ -169,7 +170,7 @@ impl EncryptionArgs {
         };
         match topics.is_empty() {
             true => print_line(
-                "No topic that you are authorized to describe is encrypted. Encryption requires \
+                "No encrypted topics found among those that you are authorized to describe. Encryption requires \
                  ottla.encryption.root.key and ottla.encrypt=true.",
             ),
             false => print_table(&["TOPIC", "KEY GENERATION", "FULLY ENCRYPTED REPLICAS"], topics.iter().map(row)),

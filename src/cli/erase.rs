@@ -18,11 +18,12 @@ use ottla_client::facts::all_jobs;
 use ottla_tools::receipt::{Receipt, job_text};
 
 /// What it costs to retire the keys of a topic.
-pub(super) const PRICE_OF_RETIRING: &str = "Retiring re-encrypts the whole topic with a new key and destroys the \
-    old keys. All records of this topic in older backups become unreadable. Create a new backup afterwards.";
+pub(super) const PRICE_OF_RETIRING: &str = "Retiring a topic's encryption keys re-encrypts the whole topic with \
+    a new key and destroys the old keys. All records of this topic in older backups become unreadable. Create a new \
+    backup afterwards.";
 
-const KEY_AS_WRITTEN: &str = "which would be treated as part of the key. Nothing was changed. Put one bare key on each \
-    line, or specify such keys with --key or --hex";
+const KEY_AS_WRITTEN: &str = "which would be treated as part of the key. Nothing was changed. Put only the key on each \
+    line. If a key really contains these characters, use --key or --hex";
 
 /// Permanently erase records by key, for example for a GDPR erasure request.
 ///
@@ -61,7 +62,7 @@ pub(super) struct EraseArgs {
     #[arg(long = "key", value_name = "KEY", allow_hyphen_values = true)]
     keys: Vec<String>,
 
-    /// A file with one key per line, which keeps the keys out of your shell history
+    /// A file with one key per line. Use it to keep the keys out of your shell history
     #[arg(long, value_name = "FILE")]
     keys_file: Option<PathBuf>,
 
@@ -105,7 +106,10 @@ impl EraseArgs {
         }
         print_error(PRICE_OF_RETIRING);
         let (count, cluster) = (counted(keys.len(), "key"), self.shared.client.cluster_name());
-        confirm(&format!("Erase {count} from {topic} in {cluster}, and retire its encryption keys?"), self.shared.yes)?;
+        confirm(
+            &format!("Erase {count} from {topic} in {cluster}, and retire the topic's encryption keys?"),
+            self.shared.yes,
+        )?;
         self.shared.give(client, JobAction::EraseAndRetire, topic, keys).await
     }
 
@@ -131,7 +135,7 @@ impl EraseArgs {
             0 if self.topic.is_some() => Err("--keys-file: the file contains no keys; nothing was changed".into()),
             count if count > JOB_KEYS_MAX => {
                 let most = grouped(JOB_KEYS_MAX as u64);
-                Err(format!("a job accepts at most {most} keys; nothing was changed. Split the file"))
+                Err(format!("an erasure job accepts at most {most} keys; nothing was changed. Split the file"))
             }
             _ => Ok(keys),
         }

@@ -51,7 +51,7 @@ enum FaultVerb {
         /// The Kafka error name, such as NOT_LEADER_OR_FOLLOWER, or its numeric code.
         #[arg(allow_negative_numbers = true)]
         error: String,
-        /// Fail only this topic, in requests that include it.
+        /// Return the error only for this topic. Other requests and topics are not affected.
         #[arg(long)]
         topic: Option<String>,
     },

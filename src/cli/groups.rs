@@ -17,8 +17,8 @@ use ottla_tools::groups::{
     delete_offsets, overviews_by_admin_api, plan_reset,
 };
 
-const NO_FACTS: &str =
-    "ottla: time lag, trends and rebalances are unavailable: the coordinator is not Ottla, or is too old.";
+const NO_FACTS: &str = "ottla: time lag, lag trends and rebalance history are unavailable: the group coordinator \
+    does not run Ottla, or runs an earlier version.";
 
 /// List, describe and delete consumer groups, and reset their offsets.
 ///
@@ -142,9 +142,10 @@ impl GroupsArgs {
         match topic {
             _ if self.json => print_json(&found),
             _ if !found.groups.is_empty() => print_overviews(&found.groups, has_facts),
-            Some(topic) => {
-                print_error(&format!("No group that you are authorized to describe consumes {}.", printable(topic)))
-            }
+            Some(topic) => print_error(&format!(
+                "No group consumes {}. Only groups that you are authorized to describe were checked.",
+                printable(topic)
+            )),
             None => print_error("There are no groups that you are authorized to describe."),
         }
         Ok(())

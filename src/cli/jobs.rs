@@ -35,8 +35,8 @@ const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 // A doc comment would become the help of the command.
 #[derive(Args)]
 pub(super) struct JobArgs {
-    /// The maximum time to wait for the job. If set, the command also waits for unavailable brokers [default: until the
-    /// live brokers and tiered storage finish]
+    /// Wait up to this many seconds for the job to complete everywhere, even on brokers that are currently unavailable.
+    /// By default, the command waits only for the live brokers and tiered storage
     #[arg(long, value_name = "SECONDS", global = true)]
     timeout: Option<u32>,
 
@@ -79,7 +79,9 @@ impl JobArgs {
             warn(&format!("node {node} has not confirmed the job: {why}"));
         }
         let id = given.id;
-        print_error(&format!("Job {id} started. If this command is interrupted, run: ottla erase --order {id}"));
+        print_error(&format!(
+            "Job {id} started. If this command is interrupted, resume waiting with: ottla erase --order {id}"
+        ));
         self.follow(client, id).await
     }
 
@@ -98,7 +100,8 @@ impl JobArgs {
             let shown = file.display();
             store(&receipt, &file).map_err(|why| {
                 format!(
-                    "--receipt {shown}: {why}. The job is not affected; run `ottla erase --order {id} --receipt FILE`"
+                    "--receipt {shown}: {why}. The job is not affected. To save the receipt, run `ottla erase --order \
+                     {id} --receipt FILE`"
                 )
             })?;
             print_error(&format!("Saved the receipt to {shown}."));

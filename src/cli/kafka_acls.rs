@@ -59,10 +59,10 @@ pub(super) struct KafkaAclsArgs {
     /// A delegation token, or * for all.
     #[arg(long)]
     delegation_token: Vec<String>,
-    /// A user resource: the owner of delegation tokens, or a member of a role.
+    /// A user as the ACL's resource, for permissions on that user's delegation tokens or role membership.
     #[arg(long)]
     user_principal: Vec<String>,
-    /// The cluster resource. Any name after the flag is ignored.
+    /// The cluster resource. A cluster name after the flag is accepted but ignored.
     #[arg(long, value_name = "NAME", num_args = 0..=1, default_missing_value = "")]
     cluster: Option<String>,
     /// The resource pattern type. `any` and `match` are valid only with --list and --remove.

@@ -86,10 +86,11 @@ pub(super) struct KafkaConsumerGroupsArgs {
     /// With --describe: show members.
     #[arg(long, group = "view")]
     members: bool,
-    /// With --describe: show the group state. With --list: show states, optionally filtered by these values.
+    /// With --describe: show the group state. With --list: show each group's state, and optionally list only groups in
+    /// these states.
     #[arg(long, group = "view", value_name = "STATE,...", num_args = 0..=1, default_missing_value = "")]
     state: Option<String>,
-    /// With --list: show group types, optionally filtered by these values: classic, consumer.
+    /// With --list: show each group's type, and optionally list only groups of these types (classic, consumer).
     #[arg(long = "type", value_name = "TYPE,...", num_args = 0..=1, default_missing_value = "")]
     types: Option<String>,
     /// With --describe: also show epochs and assignments.
@@ -105,13 +106,13 @@ pub(super) struct KafkaConsumerGroupsArgs {
     /// Reset to the current offset. Use with --export to save the group's offsets.
     #[arg(long, group = "scenario")]
     to_current: bool,
-    /// Reset to this offset, clamped to each partition's range.
+    /// Reset to this offset. If it is out of range for a partition, the nearest valid offset is used.
     #[arg(long, group = "scenario", value_name = "OFFSET")]
     to_offset: Option<i64>,
     /// Reset to a timestamp such as 2026-02-05T19:14:00.000, in UTC unless it includes a time zone.
     #[arg(long, group = "scenario", value_name = "TIME", value_parser = datetime)]
     to_datetime: Option<WallMillis>,
-    /// Reset to this long before now, such as PT2H or P1DT30M.
+    /// Reset to the offsets from this long ago, as an ISO 8601 duration such as PT2H or P1DT30M.
     #[arg(long, group = "scenario", value_name = "DURATION", value_parser = duration_ms)]
     by_duration: Option<i64>,
     /// Shift the offsets forward by N, or backward if N is negative.

@@ -68,9 +68,9 @@ impl ImportArgs {
             print_line(format!("Start node {} with the same settings and --data-dir.", config.broker().node_id));
             if let factor @ 2.. = report.replication_factor {
                 print_line(format!(
-                    "Every partition now has one replica. Format empty directories for the other nodes with `ottla \
-                     storage format --cluster-id {}`, start them, and run `ottla balance --replication-factor \
-                     {factor}`.",
+                    "Every partition now has one replica. To restore replication, format empty directories for the \
+                     other nodes with `ottla storage format --cluster-id {}`. Then start those nodes and run `ottla \
+                     balance --replication-factor {factor}`.",
                     report.image.cluster_id
                 ));
             }
@@ -85,7 +85,7 @@ impl ExportArgs {
         run("export", &self.sources, config, export, |report| {
             print_line(format!("Exported {report}."));
             let (node, path) = (config.broker().node_id, config.broker().log_dirs.join(","));
-            print_line(format!("Start Kafka as node {node} with log.dirs={path}, and without metadata.log.dir."));
+            print_line(format!("Start Kafka as node {node} with log.dirs={path}. Do not set metadata.log.dir."));
             if report.replication_factor > 1 {
                 print_line("Every partition now has one replica. Add brokers, then run kafka-reassign-partitions.");
             }

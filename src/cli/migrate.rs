@@ -49,11 +49,12 @@ pub(super) struct MigrateArgs {
     #[arg(long, global = true, value_name = "REGEX,...", value_delimiter = ',', default_value = "__.*")]
     exclude: Vec<WholeNamePattern>,
 
-    /// A client properties file for a source specified as HOST:PORT: security.protocol, sasl.*, ssl.*
+    /// A client properties file (security.protocol, sasl.*, ssl.*) for the source cluster, if the source is given as
+    /// HOST:PORT
     #[arg(long, global = true, value_name = "FILE")]
     source_config: Option<PathBuf>,
 
-    /// A client properties file for a target specified as HOST:PORT
+    /// A client properties file for the target cluster, if the target is given as HOST:PORT
     #[arg(long, global = true, value_name = "FILE", visible_alias = "command-config")]
     target_config: Option<PathBuf>,
 
@@ -79,7 +80,8 @@ enum MigrateAction {
         #[arg(long, value_name = "CLUSTER", visible_alias = "bootstrap-server")]
         target: Option<String>,
 
-        /// Estimate the copy time from this rate per second, such as 100MB, instead of measuring throughput
+        /// Estimate the copy time from this rate instead of measuring throughput. The rate is in bytes per second, such
+        /// as 100MB
         #[arg(long, value_parser = parse_rate)]
         rate: Option<u64>,
     },
@@ -119,16 +121,17 @@ struct CompareArgs {
     #[arg(long)]
     no_acls: bool,
 
-    /// Compare while the source is in use: allow the target to lack the newest records and offset commits
+    /// Compare while clients still use the source. The target may be missing the newest records and offset commits
     #[arg(long, conflicts_with = "after_stop")]
     while_mirroring: bool,
 
-    /// Compare after the cutover: allow the target to have newer records and offset commits, and to have deleted old
+    /// Compare after the cutover. The target may have newer records and offset commits, and may have deleted old
     /// records
     #[arg(long)]
     after_stop: bool,
 
-    /// The maximum number of differences to list per partition and group. All differences are counted
+    /// The maximum number of differences to list for each partition and each group. The totals still include all
+    /// differences
     #[arg(long, value_name = "N", default_value_t = 5, value_parser = clap::value_parser!(u16).range(1..))]
     max_differences: u16,
 }
@@ -220,7 +223,9 @@ async fn connect(
     let is_address = cluster.contains("://") || (cluster.contains(':') && !cluster.contains('/'));
     let connected = match config {
         _ if is_address => connect_with(env, Some(cluster), config, &[]).await,
-        Some(_) => Err(format!("--{side}-config requires HOST:PORT, but {cluster} is a profile or file")),
+        Some(_) => Err(format!(
+            "--{side}-config requires the cluster to be given as HOST:PORT, but {cluster} is a profile or file"
+        )),
         None => async { connect_with(env, None, None, &properties_of(cluster)?).await }.await,
     };
     connected.map_err(|why| format!("{side} cluster: {why}"))

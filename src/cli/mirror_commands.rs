@@ -22,10 +22,10 @@ use ottla_client::KafkaClient;
 use ottla_tools::mirrors::{self, MirrorStop, MirrorTopicChoice, words};
 
 const GOES_ON: &str =
-    "The cutover continues. Rerun this command to keep waiting, or replace --stop with --resume to cancel it.";
+    "The cutover continues. Rerun this command to keep waiting. To cancel the cutover, use --resume instead of --stop.";
 const NO_TOPICS: &str = "The mirror has no topics, so nothing was copied. Run --start or --failback first";
-const IS_FINAL: &str =
-    "The topics are STOPPED, which cannot be undone. To mirror a topic again, first delete it from this cluster";
+const IS_FINAL: &str = "The topics are STOPPED, and a cutover cannot be undone. To mirror a topic again, first \
+    delete it from this cluster";
 
 /// One command to one mirror.
 pub(super) struct MirrorInvocation<'a> {
@@ -61,9 +61,9 @@ impl MirrorInvocation<'_> {
         }
         self.choice.check(topics.iter().map(String::as_str), "the source").map_err(|why| {
             format!(
-                "{why}. A topic must also be allowed by topics.include and topics.exclude, and the mirror's principal \
-                 must be authorized to describe it.\nThe patterns stay active and also apply to topics created on the \
-                 source later. Current state: {}.",
+                "{why}. Check the mirror's topics.include and topics.exclude settings, and that its principal is \
+                 authorized to describe the topics.\nMatching topics that are created on the source later will still \
+                 be mirrored. Current state: {}.",
                 words::states(&mirror)
             )
         })?;
@@ -90,7 +90,7 @@ impl MirrorInvocation<'_> {
             topics => {
                 let count = counted(topics.len(), "topic");
                 self.done(
-                    format!("Accepted the data loss for {count}. Use --describe to check that mirroring resumes"),
+                    format!("Recovering {count} despite the data loss. Use --describe to check that mirroring resumes"),
                     topics,
                 )
             }
@@ -120,7 +120,9 @@ impl MirrorInvocation<'_> {
             }
             self.tell_of(&before, MirrorTrouble::LeftBehind);
             if self.tell_of(&before, MirrorTrouble::Late) > 0 {
-                return Err("The topics were already stopped, and the source has received records since".into());
+                return Err(
+                    "The topics were already stopped, but the source has received new records since the cutover".into(),
+                );
             }
             let sentence = format!("Nothing is left to stop: {}", words::states(&before));
             return self.done(sentence, &[]).map(|()| ExitCode::SUCCESS);
@@ -170,9 +172,13 @@ impl MirrorInvocation<'_> {
         }
         mirror.topics.retain(|topic| stop.topics.contains(&topic.name) && topic.is_forced && !force);
         if let Some(topic) = mirror.topics.first() {
-            return Err(format!("Another command forced the cutover of {}, so records may be missing", topic.name));
+            return Err(format!(
+                "Another command forced the cutover of {}, so some records may not have been copied",
+                topic.name
+            ));
         }
-        let (count, how) = (counted(stopped.len(), "topic"), if force { "by force" } else { "with all records" });
+        let (count, how) =
+            (counted(stopped.len(), "topic"), if force { "by force" } else { "with all records copied" });
         let sentence = format!(
             "{count} STOPPED {how}, after {}. Clients can now produce to this cluster",
             time_span(self.took_ms())
@@ -187,7 +193,9 @@ impl MirrorInvocation<'_> {
         match before.topics.len().saturating_sub(topics.len()) {
             0 => {}
             _ if topics.is_empty() => return Err(IS_FINAL.into()),
-            stopped => self.say(format!("{} already STOPPED, which cannot be undone", counted(stopped, "topic"))),
+            stopped => {
+                self.say(format!("Skipped {} already STOPPED: a cutover cannot be undone", counted(stopped, "topic")))
+            }
         }
         self.tell_of(&before, MirrorTrouble::Failed);
         self.done(format!("{} {}", counted(topics.len(), "topic"), state.word()), &topics)

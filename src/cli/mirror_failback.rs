@@ -15,8 +15,8 @@ use ottla_admin::mirrors::MirrorAction;
 use ottla_base::phrases::{counted, time_span};
 use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged, words};
 
-const GOES_ON: &str =
-    "The topics stay read-only until you rerun --failback. To make them writable as they are, use --stop --force";
+const GOES_ON: &str = "The topics stay read-only until you rerun --failback. To abandon the failback and make \
+    them writable, use --stop --force";
 
 impl MirrorInvocation<'_> {
     pub(super) async fn fail_back(&self, file: Option<&Path>, timeout: Duration) -> Result<(), String> {
@@ -48,12 +48,13 @@ impl MirrorInvocation<'_> {
     async fn save(&self, diverged: &DivergedOffsets, file: Option<&Path>) -> Result<(), String> {
         let offsets: i64 = diverged.values().map(|(first, range)| range.end - range.start.min(*first)).sum();
         if offsets == 0 {
-            self.say("No records have diverged");
+            self.say("No records have diverged from the source");
             return Ok(());
         }
         let lacks = || {
             format!(
-                "This cluster has {} that never reached the source: specify a file for these records with --save",
+                "This cluster has {} that never reached the source. Use --save FILE to save those records before the \
+                 failback removes them",
                 counted(offsets, "offset")
             )
         };
@@ -78,7 +79,7 @@ impl MirrorInvocation<'_> {
             File::open(folder).and_then(|folder| folder.sync_all()).map(|()| count).map_err(failed)
         };
         let count = written.await.inspect_err(|_: &String| drop(std::fs::remove_file(&partial)))?;
-        self.say(format!("Saved {} missing from the source to {}", counted(count, "record"), path.display()));
+        self.say(format!("Saved {} (not present on the source) to {}", counted(count, "record"), path.display()));
         Ok(())
     }
 }

@@ -61,8 +61,12 @@ pub(super) async fn describe(
     }
     let troubles = Vec::from_iter(all.mirrors.iter().flat_map(MirrorFacts::findings).map(|finding| finding.trouble));
     let alarms = [
-        (MirrorTrouble::Late, "The source received records after the cutover", "Stop the remaining producers"),
-        (MirrorTrouble::Failed, "Mirroring has failed", "See each failure for its remedy"),
+        (
+            MirrorTrouble::Late,
+            "The source received records after the cutover",
+            "Stop the producers that still write to the source",
+        ),
+        (MirrorTrouble::Failed, "Mirroring has failed", "The description of each failure explains how to fix it"),
     ];
     let alarms = alarms.into_iter().filter_map(|(trouble, what, cure)| {
         let count = troubles.iter().filter(|found| **found == trouble).count();

@@ -135,7 +135,7 @@ enum Command {
         /// The reference to print: apis, configuration or metrics.
         document: String,
     },
-    /// Print a text file as UTF-8 with LF line endings, for scripts that read user-written files.
+    /// Print a text file as UTF-8 with LF line endings. Scripts use this command to read files that users have edited.
     #[command(hide = true)]
     Text {
         file: PathBuf,
@@ -273,8 +273,8 @@ fn with_host_name(Loaded { config, mut warnings }: Loaded) -> Loaded {
         Ok(name) => config.with_host_name(&name),
         Err(why) => {
             warnings.push(format!(
-                "{why}; only clients on this machine can connect, because the broker advertises `localhost` (set \
-                 advertised.listeners)"
+                "{why}; the broker advertises `localhost`, so only clients on this machine can connect. To allow \
+                 remote clients, set advertised.listeners"
             ));
             config
         }

@@ -12,8 +12,9 @@ pub(super) type LoadConfig<'a> = &'a dyn Fn() -> Result<Config, String>;
 
 #[derive(Args)]
 pub(super) struct KeyRingArgs {
-    /// A node's key ring file, needed for encrypted data that has no key ring, such as a backup; can be repeated for
-    /// each node. Set the root key with --config or --override ottla.encryption.root.key=file:PATH.
+    /// The file that holds a node's encryption keys; can be repeated for each node. Required for encrypted data that
+    /// does not include this file, such as a backup. Set the root key with --config or --override
+    /// ottla.encryption.root.key=file:PATH.
     #[arg(long = "key-ring", value_name = "FILE")]
     rings: Vec<PathBuf>,
 }

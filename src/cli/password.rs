@@ -20,7 +20,7 @@ pub(super) fn read_password(file: Option<&Path>) -> Result<String, String> {
     let mut bytes = Vec::new();
     io::stdin().take(INPUT_BYTES_MAX).read_to_end(&mut bytes).map_err(unreadable)?;
     if bytes.len() as u64 == INPUT_BYTES_MAX {
-        return Err("standard input is too long for a password".into());
+        return Err("the password on standard input is too long".into());
     }
     only_line(&ottla_config::decode(&bytes).map_err(|why| format!("standard input: {why}"))?)
 }
@@ -42,7 +42,7 @@ fn ask_twice() -> Result<String, String> {
 fn set_terminal(mode: &str) -> Result<(), String> {
     match Command::new("stty").arg(mode).stdout(Stdio::null()).status() {
         Ok(status) if status.success() => Ok(()),
-        _ => Err("stty cannot disable terminal echo: pipe the password in, or use --password-file".into()),
+        _ => Err("cannot hide the typed password (stty failed): use standard input or --password-file".into()),
     }
 }
 

@@ -57,8 +57,8 @@ pub(super) struct ProduceArgs {
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
     partition: Option<i32>,
 
-    /// Produce a tombstone for the key on each line. With --key-separator, only lines with an empty value become
-    /// tombstones.
+    /// Treat each line as a key, and produce a tombstone for it. With --key-separator, only lines with an empty value
+    /// become tombstones.
     #[arg(long, conflicts_with = "json")]
     tombstones: bool,
 
@@ -75,12 +75,13 @@ pub(super) struct ProduceArgs {
     #[arg(long)]
     json: bool,
 
-    /// With --json: ignore the partition field and partition by key. Without this flag, a nonexistent partition is an
-    /// error.
+    /// With --json: choose each record's partition from its key, ignoring the partition field. Without this flag, a
+    /// partition field that names a nonexistent partition is an error.
     #[arg(long, requires = "json")]
     ignore_partitions: bool,
 
-    /// Keep every byte of each line up to the line feed, and produce empty lines too.
+    /// Produce each line exactly as it is, without the line feed. By default, empty lines and trailing whitespace are
+    /// dropped.
     #[arg(long, conflicts_with = "json")]
     exact: bool,
 

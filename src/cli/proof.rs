@@ -20,8 +20,9 @@ use ottla_tools::receipt::{Receipt, job_text};
 
 const NOTHING_FOUND: &str = "no batch of the topic was found, so nothing was checked. Specify the data directories or \
     backup of a broker that hosts the topic";
-const OLD_VERSIONS: &str = "the bucket keeps old versions of objects, which were not checked and can contain erased \
-    records and destroyed keys. Delete the old versions, then add --ignore-object-versions";
+const OLD_VERSIONS: &str = "the bucket keeps old versions of objects, which were not checked. They can still contain \
+    the erased records and the destroyed encryption keys. Delete the old versions, then rerun with \
+    --ignore-object-versions";
 
 /// What `verify` was asked to prove.
 pub(super) struct ProofRequest<'a> {
@@ -104,9 +105,15 @@ impl ProofRequest<'_> {
         }
         print_line(format_args!("Job {}: {}.", receipt.order.id, job_text(&receipt.order)));
         let of_disks = disks.map(|proof| summary(proof, "log", "batches"));
-        print_line(format_args!("Directories: {}", of_disks.as_deref().unwrap_or("not checked, none specified")));
-        let of_tier = tier.map(|proof| summary(proof, "pack", "runs"));
-        print_line(format_args!("Tier: {}", of_tier.as_deref().unwrap_or("not checked, ottla.tier.url is not set")));
+        print_line(format_args!(
+            "Directories: {}",
+            of_disks.as_deref().unwrap_or("not checked, because none were specified")
+        ));
+        let of_tier = tier.map(|proof| summary(proof, "object", "batch ranges"));
+        print_line(format_args!(
+            "Tier: {}",
+            of_tier.as_deref().unwrap_or("not checked, because ottla.tier.url is not set")
+        ));
         if searched.has_versions && self.ignore_object_versions {
             print_line("Old versions of objects: not checked, because of --ignore-object-versions");
         }
@@ -115,7 +122,7 @@ impl ProofRequest<'_> {
         print_line(match is_proved {
             false => "NOT PROVED",
             true if proofs().all(|it| it.opened == 0) => {
-                "proved: no batch is readable, because the keys were destroyed"
+                "proved: no batch is readable, because the encryption keys were destroyed"
             }
             true => "proved: nothing that was checked contains an erased record",
         });
@@ -133,5 +140,5 @@ fn summary(proof: &Proof, place: &str, closed: &str) -> String {
     if is_empty(proof) {
         return format!("{places}; no batch of the topic was found");
     }
-    format!("{places}; batches read: {opened}; {closed} with a destroyed key: {}", grouped(proof.closed))
+    format!("{places}; batches read: {opened}; {closed} whose encryption key was destroyed: {}", grouped(proof.closed))
 }

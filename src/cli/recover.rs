@@ -27,13 +27,13 @@ use ottla_offline::{RecoverRequest, Rescue, RescueKind};
 /// Exit codes: 0 success, 1 failed or not confirmed, 2 invalid command line or configuration.
 #[derive(Args)]
 pub(super) struct Recover {
-    /// Also remove the other brokers, and serve each of this node's partitions with one replica. Use this for a
-    /// restored backup.
+    /// Also remove the other brokers from the cluster, leaving this node as the only replica of its partitions. Use
+    /// this after restoring a backup.
     #[arg(long)]
     alone: bool,
 
-    /// Prepare this node to join a node that was already recovered: set this node's metadata aside and keep its
-    /// partitions.
+    /// Prepare this node to rejoin the cluster after another node was recovered. This node's copy of the cluster
+    /// metadata is set aside, and its partitions are kept.
     #[arg(long, conflicts_with = "alone")]
     rejoin: bool,
 

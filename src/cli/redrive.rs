@@ -42,8 +42,10 @@ pub(super) struct Redrive {
     #[arg(long, value_name = "N")]
     max_records: Option<u64>,
 
-    /// Send only records that came from this topic; can be repeated. Naming a topic also marks it as trusted. By
-    /// default, a topic is rejected if any producer to the dead-letter topic has no access to it.
+    /// Send only records that came from this topic; can be repeated.
+    ///
+    /// This flag also skips a safety check for the topic. Normally, records are sent back only if everyone who can
+    /// write to the dead-letter topic also has access to the original topic.
     #[arg(long, value_name = "TOPIC")]
     from: Vec<String>,
 
@@ -63,7 +65,7 @@ pub(super) struct Redrive {
     #[arg(long, value_name = "TOPIC")]
     to: Option<String>,
 
-    /// Also resend records that an earlier run sent.
+    /// Include records that an earlier redrive already sent.
     #[arg(long)]
     again: bool,
 

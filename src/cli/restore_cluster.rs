@@ -46,13 +46,13 @@ pub(super) struct RestoreClusterArgs {
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<String>,
 
-    /// The generation number of the restore to join or start. Each restore has its own number. If this flag is
-    /// required, the error message lists the choices.
+    /// The number of the restore to join or start. Use this flag only when an error message asks for it, for example
+    /// after an unfinished restore. The message gives the valid numbers.
     #[arg(long, value_name = "NUMBER")]
     generation: Option<i64>,
 
-    /// Restore this topic empty, for example because some of its objects are missing. Its data in the bucket is deleted
-    /// after startup. Can be repeated.
+    /// Restore this topic without its records, for example because some of its objects are missing from the bucket; can
+    /// be repeated. The topic's remaining data in the bucket is deleted after the cluster starts.
     #[arg(long, value_name = "NAME")]
     skip_topic: Vec<String>,
 

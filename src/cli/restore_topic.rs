@@ -27,7 +27,8 @@ use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 /// Exit codes: 0 success, 1 the restore failed or is incomplete, 2 invalid command line or configuration.
 #[derive(Args)]
 pub(super) struct RestoreTopic {
-    /// Node backups that together contain every partition and a controller's metadata.
+    /// The backups to restore from. Together, they must contain every partition of the topic and a controller's
+    /// metadata.
     #[arg(required = true, value_name = "BACKUP")]
     backups: Vec<PathBuf>,
 
@@ -106,7 +107,10 @@ impl RestoreTopic {
             return ExitCode::SUCCESS;
         }
         let count = refused_groups.len();
-        refuse(&format!("restore-topic: offsets of {count} groups were not restored: stop their members and retry"), 1)
+        refuse(
+            &format!("restore-topic: offsets of {count} groups were not restored: stop their consumers and retry"),
+            1,
+        )
     }
 }
 

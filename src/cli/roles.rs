@@ -71,8 +71,8 @@ struct NewRoleArgs {
     /// The role name.
     role: String,
 
-    /// The preset: reader, writer, manager or owner (for specific resources), or viewer, operator, security-admin or
-    /// admin (cluster-wide).
+    /// The predefined set of permissions. For specific resources: reader, writer, manager or owner. For the whole
+    /// cluster: viewer, operator, security-admin or admin.
     #[arg(long, value_parser = RolePreset::named)]
     preset: &'static RolePreset,
 
@@ -96,7 +96,7 @@ struct NewRoleArgs {
     #[arg(long)]
     extend: bool,
 
-    /// Do not ask for confirmation when allow.everyone.if.no.acl.found is set.
+    /// Do not ask for confirmation. The command asks only if allow.everyone.if.no.acl.found is set.
     #[arg(long, short)]
     yes: bool,
 }

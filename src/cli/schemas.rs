@@ -64,7 +64,8 @@ enum SchemasAction {
     /// The schema's ID, version, type and references are written to standard error, so you can redirect the schema to a
     /// file.
     Show {
-        /// The subject, such as orders-value. With --id, the subject only selects the schema context.
+        /// The subject, such as orders-value. With --id, the subject is used only to choose the schema context in which
+        /// to look up the ID.
         #[arg(required_unless_present = "id")]
         subject: Option<String>,
 
@@ -72,7 +73,7 @@ enum SchemasAction {
         #[arg(value_name = "VERSION", default_value = "latest", value_parser = version, conflicts_with = "id")]
         number: VersionArg,
 
-        /// Look up the schema by ID, as found in bytes 2 to 5 of a serialized record.
+        /// Look up the schema by its ID, which is the four bytes after the magic byte in a serialized record.
         #[arg(long)]
         id: Option<u32>,
 
@@ -89,7 +90,8 @@ enum SchemasAction {
         #[command(flatten)]
         draft: DraftArgs,
 
-        /// Check against this version only, instead of the versions that the subject's compatibility level requires.
+        /// Check against this version only. By default, the subject's compatibility level determines which versions are
+        /// checked.
         #[arg(long, value_name = "VERSION")]
         against: Option<u32>,
     },

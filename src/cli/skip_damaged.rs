@@ -64,7 +64,7 @@ impl SkipDamagedArgs {
             match &skipped[..] {
                 _ if self.json => print_json(&skipped),
                 [] => print_line(format_args!(
-                    "The leader of {topic}-{partition} has no known damage. Nothing was skipped."
+                    "The leader of {topic}-{partition} has found no damaged records. Nothing was skipped."
                 )),
                 ranges => ranges.iter().for_each(|(first, last)| {
                     print_line(format_args!(

@@ -41,11 +41,11 @@ pub(super) struct StatusArgs {
     #[arg(long)]
     json: bool,
 
-    /// With --json: include the last hour of history, at 10-second intervals
+    /// With --json: include the last hour of metrics, at 10-second intervals
     #[arg(long, requires = "json")]
     history: bool,
 
-    /// Show local and tiered data for each partition of this topic
+    /// Show how much data is on local disk and in tiered storage for each partition of this topic
     #[arg(long, value_name = "TOPIC")]
     topic: Option<String>,
 
@@ -132,8 +132,12 @@ fn print_status(status: &ClusterStatus, orders: Option<BalancingRequests>, upgra
     status.quorum.iter().for_each(print_quorum);
     match status.source {
         StatusSource::Facts => {}
-        StatusSource::AdminApi => print_line("\nLimited to Kafka's Admin API: these brokers lack Ottla's diagnostics."),
-        StatusSource::Metadata => print_line("\nBasic metadata only: full status requires Describe on the cluster."),
+        StatusSource::AdminApi => {
+            print_line("\nOnly data from Kafka's Admin API is shown. These brokers do not support Ottla's diagnostics.")
+        }
+        StatusSource::Metadata => {
+            print_line("\nOnly basic metadata is shown. The full status requires Describe on the cluster.")
+        }
     }
 }
 
@@ -195,7 +199,7 @@ fn print_quorum(quorum: &QuorumFacts) {
             true => "voter",
             false => "observer",
         };
-        let heard = member.heard_ms.map_or("never (by this leader)".into(), |ms| time_span(ms) + " ago");
+        let heard = member.heard_ms.map_or("not since the last election".into(), |ms| time_span(ms) + " ago");
         vec![member.node.to_string(), role.into(), or_dash(member.behind.map(grouped)), heard]
     });
     print_line("");

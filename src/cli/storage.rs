@@ -67,7 +67,8 @@ struct Format {
     #[arg(long, short = 's', group = "quorum")]
     standalone: bool,
 
-    /// Format without initial voters, to join a quorum defined elsewhere. controller.quorum.voters should not be set.
+    /// Format without initial voters, for a node that joins a quorum whose voters are set on other nodes.
+    /// controller.quorum.voters should not be set.
     #[arg(long, short = 'N', group = "quorum")]
     no_initial_controllers: bool,
 

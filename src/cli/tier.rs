@@ -33,7 +33,9 @@ enum TierVerb {
     /// The rebuild continues if this command is interrupted.
     ///
     /// Requires Alter on the cluster.
-    #[command(after_help = "Exit codes: 0 nothing is missing, 1 missing offsets or failure, 2 invalid command line.")]
+    #[command(
+        after_help = "Exit codes: 0 success, 1 offsets are missing or the rebuild failed, 2 invalid command line."
+    )]
     Rebuild {
         /// Do not ask for confirmation
         #[arg(long, short = 'y')]
@@ -49,7 +51,13 @@ impl TierArgs {
         let TierVerb::Rebuild { yes, client: connection } = self.verb;
         run_command(async |env| {
             let (client, cluster) = (connection.connect(&env).await?, connection.cluster_name());
-            confirm(&format!("Rebuild the manifest of {cluster}? Tiered topics reject writes until it is done."), yes)?;
+            confirm(
+                &format!(
+                    "Rebuild the tiered storage manifest of {cluster}? Tiered topics reject writes until the \
+                     rebuild completes."
+                ),
+                yes,
+            )?;
             // One broker answers throughout, because another may not have heard of the start yet.
             let brokers = client.metadata(Some(&[])).await?.brokers;
             let node =
@@ -57,16 +65,16 @@ impl TierArgs {
             let mut progress = client.ask(node, &RebuildTier { starts: true }).await?;
             let mut line = ProgressLine::new("tier rebuild", env.now());
             while progress.is_running {
-                line.show(env.now(), "reading the bucket; `ottla status` reports failures", Vec::new());
+                line.show(env.now(), "reading the bucket; run `ottla status` to check for errors", Vec::new());
                 env.sleep(POLL_PAUSE).await;
                 progress = client.ask(node, &RebuildTier { starts: false }).await?;
             }
             if progress.missing_ranges > 0 {
                 let ranges = counted(progress.missing_ranges, "range");
                 return Err(format!(
-                    "the manifest was rebuilt, but the bucket is missing {ranges} of offsets. See the maintenance \
-                     broker's log for details. Restore the objects, or delete the records up to the end of the missing \
-                     offsets"
+                    "the manifest was rebuilt, but the bucket is missing {ranges} of offsets. For details, see the log \
+                     of the broker that maintains tiered storage. Restore the missing objects, or delete the records \
+                     up to and including the last missing offset"
                 ));
             }
             print_line("The manifest was rebuilt. No offsets are missing.");

@@ -44,7 +44,7 @@ fn print_bucket(bucket: &BucketFacts) {
         Some(ms) => format!("the restore point is {} old", time_span(ms)),
         None => "no restore point is known yet".into(),
     };
-    print_line(format_args!("\nTier {place}: {bytes} in {objects}, {dead} of it reclaimable; {restore_point}"));
+    print_line(format_args!("\nTier {place}: {bytes} in {objects}, of which {dead} is reclaimable; {restore_point}"));
 }
 
 fn print_topics(tier: &TierOverview, with_internal: bool) {
@@ -67,7 +67,10 @@ fn print_topics(tier: &TierOverview, with_internal: bool) {
     print_line("");
     print_table(&["TOPIC", "ENCRYPTED", "TIER", "LOCAL", "IN TIER", "TO UPLOAD", "LAG"], rows);
     if topics.len() > TOPICS_MAX {
-        print_line(format_args!("And {}; use --json to see all.", counted(topics.len() - TOPICS_MAX, "smaller topic")));
+        print_line(format_args!(
+            "{} not shown; use --json to see all topics.",
+            counted(topics.len() - TOPICS_MAX, "smaller topic")
+        ));
     }
 }
 

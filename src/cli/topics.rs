@@ -49,7 +49,7 @@ struct KafkaTopicFlags {
     #[command(flatten)]
     action: TopicAction,
 
-    /// The topic name. Except with --create, this can also be a regular expression or a comma-separated list.
+    /// The topic name. All actions except --create also accept a regular expression or a comma-separated list.
     #[arg(long)]
     topic: Option<String>,
 

@@ -60,7 +60,7 @@ impl TransactionsArgs {
         run_command(async |env| match self.action {
             None | Some(TransactionsAction::List) => self.list(&self.client.connect(&env).await?).await,
             Some(_) if !self.topic.is_empty() => {
-                Err("abort does not accept --topic: a transaction is aborted in all its topics".into())
+                Err("abort does not accept --topic, because an abort applies to every topic in the transaction".into())
             }
             Some(TransactionsAction::Abort { producer_id, yes }) => {
                 self.abort(&self.client.connect(&env).await?, producer_id, yes).await
@@ -110,7 +110,7 @@ impl TransactionsArgs {
 fn explained(error: ClientError) -> String {
     match error.lacks_facts() {
         true => {
-            "these brokers lack Ottla's transaction diagnostics; for Apache Kafka, use kafka-transactions.sh".into()
+            "these brokers do not support Ottla's transaction diagnostics; for Kafka, use kafka-transactions.sh".into()
         }
         false => error.into(),
     }
@@ -137,7 +137,7 @@ fn print_transactions(found: &OpenTransactions) {
         ));
     }
     if found.groups_incomplete {
-        print_error("ottla: warning: not all groups were checked, so more may be blocked");
+        print_error("ottla: warning: not all groups were checked, so other consumer groups may also be blocked");
     }
 }
 

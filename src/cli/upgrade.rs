@@ -96,7 +96,7 @@ async fn finalize(client: &KafkaClient, status: &mut UpgradeStatus, is_dry_run: 
     status.finalized_level = level;
     status.finalized = true;
     status.can_roll_back = false;
-    Ok(format!("Finalized {OTTLA_VERSION} {level}. The nodes can no longer roll back."))
+    Ok(format!("Finalized {OTTLA_VERSION} {level}. You can no longer roll back the nodes to an earlier version."))
 }
 
 fn print_status(status: &UpgradeStatus) {

@@ -123,8 +123,8 @@ impl UsersArgs {
         }
         if !kept.is_empty() {
             print_error(
-                "ottla: warning: ACLs and roles were kept, and apply to any user with this name. --with-acls removes \
-                 them.",
+                "ottla: warning: the user's ACLs and roles were kept, and apply to any future user with this name. Use \
+                 --with-acls to remove them.",
             );
         }
         Ok(())
@@ -158,7 +158,7 @@ impl UsersArgs {
         } else if *is_super_user {
             print_line("This user is listed in super.users and has full access.");
         } else if acls.is_empty() {
-            print_line("No ACLs apply to this user, except through any groups in the user's token.");
+            print_line("No ACLs apply to this user. Groups listed in the user's OAuth token may still grant access.");
         } else {
             print_acls(acls, false);
         }

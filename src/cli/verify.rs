@@ -27,14 +27,17 @@ pub(super) struct Verify {
     #[arg(required_unless_present = "receipt", value_name = "DATA_DIR")]
     directories: Vec<PathBuf>,
 
-    /// Verify an erasure instead of checking for corruption, using this receipt from `ottla erase`. Searches for the
-    /// erased records in the directories, including deleted data that is still on disk, and in every object in the
-    /// tiered storage that --config specifies. Other topics that had the same name are also searched. Exits with code 1
-    /// if an erased record is readable, or 2 if no data of the topic was found.
+    /// Verify the erasure in this receipt from `ottla erase`, instead of checking for corruption.
+    ///
+    /// Searches the directories for the erased records, including deleted data that is still on disk. If --config sets
+    /// up tiered storage, every object in the bucket is searched too. The search also covers other topics that had the
+    /// same name.
+    ///
+    /// Exits with code 1 if an erased record is readable, or with code 2 if none of the topic's data was found.
     #[arg(long, value_name = "FILE", conflicts_with = "without_keys")]
     receipt: Option<PathBuf>,
 
-    /// With --receipt: accept a versioned bucket, and check only the current object versions.
+    /// With --receipt: do not fail if the bucket has versioning enabled. Only current object versions are checked.
     #[arg(long, requires = "receipt")]
     ignore_object_versions: bool,
 

@@ -214,7 +214,9 @@ impl DevNodes {
         to: Option<BrokerId>,
     ) -> Result<BrokerId, FaultRejection> {
         if !self.has_majority() {
-            return Err(FaultRejection::Invalid("cannot move a leader unless a majority of nodes is running".into()));
+            return Err(FaultRejection::Invalid(
+                "cannot move the leader: a majority of the nodes must be running".into(),
+            ));
         }
         let controller = self.controller().await?;
         let (metadata, name) = (&controller.metadata, format!("{topic}-{index}"));
@@ -259,7 +261,7 @@ impl DevNodes {
     /// Waits until every running node acts on what `controller` has decided so far.
     async fn catch_up_with(&self, controller: &Services) -> Result<(), FaultRejection> {
         let decided = controller.metadata.image().index.next_offset;
-        self.until_shown("all nodes have the metadata", |image| image.index.next_offset >= decided).await
+        self.until_shown("all nodes have the latest metadata", |image| image.index.next_offset >= decided).await
     }
 
     /// Waits until the metadata of every running node `shows` something, and its partitions have their roles.

@@ -79,7 +79,9 @@ impl RequestFaultSpec {
     pub(crate) fn fault(self, kind: &str, cluster: &DevCluster) -> Result<RequestFault, FaultRejection> {
         let node = self.node.map(|id| cluster.node(id)).transpose()?;
         let checked = || match self.count {
-            Some(0) => Err("count: expected 1 or more, or null for all requests until the faults are cleared".into()),
+            Some(0) => {
+                Err("count: expected 1 or more. Use null to affect all requests until the faults are cleared".into())
+            }
             _ => Ok((api_key(&self.api)?, self.effect(kind)?)),
         };
         let (api_key, effect) = checked().map_err(FaultRejection::Invalid)?;
@@ -122,8 +124,9 @@ fn once() -> Option<u32> {
 fn api_key(given: &str) -> Result<i16, String> {
     let of_clients = APIS.iter().filter(|api| api.scope.covers(false) && !LOGIN_APIS.contains(&api.name));
     let found = look_up(given, of_clients.map(|api| (api.name, api.key)));
-    found
-        .map_err(|nearest| format!("api: {given:?} is not an API that supports faults; the closest match is {nearest}"))
+    found.map_err(|nearest| {
+        format!("api: {given:?} is not an API that supports fault injection; the closest match is {nearest}")
+    })
 }
 
 fn error_code(given: &str) -> Result<ErrorCode, String> {

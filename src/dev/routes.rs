@@ -31,7 +31,10 @@ pub(crate) fn serve(env: &Env, listener: Box<dyn Listener>, cluster: &Arc<DevClu
 
 async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebResponse {
     if !is_of_local_program(&request) {
-        return refusal(403, "fault requests must be sent to 127.0.0.1 or localhost, and not from a web page");
+        return refusal(
+            403,
+            "fault requests must be addressed to 127.0.0.1 or localhost. Requests from web pages are rejected",
+        );
     }
     request.body.limit(BODY_BYTES_MAX);
     let Ok(body) = request.body.whole(|_| 0).await else {

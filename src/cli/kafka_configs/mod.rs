@@ -134,7 +134,10 @@ impl KafkaConfigsArgs {
         use ConfigEntityType::*;
         let (mut entity, names) = (self.short.entity(), &self.names.0);
         if !entity.is_empty() && self.entity_type.len() + names.len() > 0 {
-            return Err("--entity-type, --entity-name and --entity-default cannot be used with their shorthands".into());
+            return Err(
+                "--entity-type, --entity-name and --entity-default cannot be used with shorthands such as --topic"
+                    .into(),
+            );
         }
         if names.len() > self.entity_type.len() {
             return Err("each --entity-name or --entity-default requires an --entity-type".into());
