@@ -67,7 +67,7 @@ pub(crate) fn sweep(parent: &Path) {
             && File::open(&path).is_ok_and(|lock| lock.try_lock().is_ok())
             && let Err(failure) = fs::remove_dir_all(&path)
         {
-            tracing::debug!(path = %path.display(), %failure, "cannot remove a directory left by an earlier `ottla dev`");
+            tracing::debug!(path = %path.display(), %failure, "cannot remove a leftover `ottla dev` directory");
         }
     }
 }
