@@ -46,7 +46,7 @@ pub(super) async fn load<S: Shard>(journal: &dyn Journal, mut shard: S) -> Resul
         let reached = replay_batches(&mut shard, next, chunk).map_err(LoadFailure::Unreadable)?;
         if reached <= next {
             return Err(LoadFailure::Unreadable(format!(
-                "no progress reading from offset {next}: reached offset {reached}"
+                "loading made no progress: a read from offset {next} ended at offset {reached}"
             )));
         }
         next = reached;

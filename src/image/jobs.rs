@@ -188,7 +188,7 @@ impl Jobs {
         match change {
             JobChange::Given(job) => {
                 if job.id <= self.latest() {
-                    return Err(format!("job {} does not follow job {}", job.id, self.latest()));
+                    return Err(format!("job ID {} is not greater than the latest job ID, {}", job.id, self.latest()));
                 }
                 let state = JobState { order: job.clone(), nodes: BTreeMap::new(), tier: None, completed_ms: None };
                 self.by_id.insert(job.id, Arc::new(state));

@@ -153,7 +153,7 @@ impl ClusterImage {
             MetadataRecord::ControllerClaim { epoch, node, directory, incarnation } => {
                 if self.index.controller_epoch.checked_add(1) != Some(*epoch) {
                     let current = self.index.controller_epoch;
-                    return Err(format!("controller epoch {epoch} does not follow {current}"));
+                    return Err(format!("controller epoch {epoch} is out of sequence: the current epoch is {current}"));
                 }
                 self.index.controller_epoch = *epoch;
                 let (node, directory, incarnation) = (*node, *directory, *incarnation);

@@ -125,7 +125,10 @@ impl TierManifest {
             TierRecord::Start { id, offset } => self.raise_start(*id, *offset)?,
             TierRecord::Replace { id, run } => self.replace(*id, run)?,
             TierRecord::Adopt { id } => {
-                let draft = self.logs.remove(&(RemoteKind::Draft, *id)).ok_or("the draft log does not exist")?;
+                let draft = self
+                    .logs
+                    .remove(&(RemoteKind::Draft, *id))
+                    .ok_or("the pending copy of the partition does not exist in tiered storage")?;
                 self.remove((RemoteKind::Copy, *id));
                 self.logs.insert((RemoteKind::Copy, *id), draft);
             }
@@ -177,10 +180,16 @@ impl TierManifest {
 
     fn append(&mut self, id: RemoteId, runs: &[Run]) -> Result<(), String> {
         runs.iter().try_for_each(|run| self.count_live(run))?;
-        let log = self.logs.get_mut(&id).ok_or("cannot append offset ranges: the log is not open")?;
+        let log = self
+            .logs
+            .get_mut(&id)
+            .ok_or("cannot add uploaded offsets: the partition is not registered in tiered storage")?;
         for run in runs {
             if (run.from != log.end || run.to <= run.from) && !sabotage::on(sabotage::TierRunOverlaps) {
-                return Err(format!("offset range {}..{} does not follow offset {}", run.from, run.to, log.end));
+                return Err(format!(
+                    "offset range {}..{} is empty or does not start at the expected offset {}",
+                    run.from, run.to, log.end
+                ));
             }
             (log.end, log.bytes) = (run.to, log.bytes + u64::from(run.bytes));
         }
@@ -189,7 +198,10 @@ impl TierManifest {
     }
 
     fn raise_start(&mut self, id: RemoteId, offset: Offset) -> Result<(), String> {
-        let log = self.logs.get_mut(&id).ok_or("cannot set the start offset: the log is not open")?;
+        let log = self
+            .logs
+            .get_mut(&id)
+            .ok_or("cannot set the start offset: the partition is not registered in tiered storage")?;
         log.start = log.start.max(offset);
         log.end = log.end.max(offset);
         let below = 0..log.index_of(log.start);
@@ -201,10 +213,16 @@ impl TierManifest {
     }
 
     fn replace(&mut self, id: RemoteId, run: &Run) -> Result<(), String> {
-        let log = self.logs.get(&id).ok_or("cannot replace an offset range: the log is not open")?;
+        let log = self
+            .logs
+            .get(&id)
+            .ok_or("cannot replace an offset range: the partition is not registered in tiered storage")?;
         let old = log.runs.get(log.index_of(run.from)..log.index_of(run.to)).unwrap_or_default();
         if !replaces_exactly(old, run, log.start) {
-            return Err(format!("no stored offset ranges cover exactly {}..{}", run.from, run.to));
+            return Err(format!(
+                "cannot replace offsets {}..{}: they do not line up with the offset ranges in tiered storage",
+                run.from, run.to
+            ));
         }
         let replaced = log.index_of(run.from)..log.index_of(run.to);
         self.count_live(run)?;
@@ -318,11 +336,14 @@ impl TierManifest {
     fn set_span(&mut self, id: TopicIdPartition, start: Offset, span: Option<Arc<IndexedSpan>>) -> Result<(), String> {
         let remote = (RemoteKind::Tiered, id);
         self.take_span(id);
-        let log = self.logs.get_mut(&remote).ok_or("cannot set an index span: the log is not open")?;
+        let log = self
+            .logs
+            .get_mut(&remote)
+            .ok_or("cannot record the indexed offsets: the partition is not registered in tiered storage")?;
         let covered = span.as_ref().map_or(0, |span| log.index_of(span.to));
         let next = log.runs.get(covered).map_or(log.end, |run| run.from);
         if span.as_ref().map_or(start < next, |span| span.to != next || !(span.first.from..span.to).contains(&start)) {
-            return Err(format!("an index span does not fit between offsets {start} and {next}"));
+            return Err(format!("the tiered storage index does not cover the expected offsets, {start} to {next}"));
         }
         (log.start, log.bytes) = (start, log.bytes + span.as_ref().map_or(0, |span| span.bytes));
         self.splice(remote, 0..covered, None);

@@ -156,7 +156,10 @@ impl Metadata {
         let mut images = self.watch();
         match self.env.timeout(TIMEOUT, images.wait_for(|image| image.index.next_offset >= end)).await {
             Some(Ok(_)) => Ok(()),
-            _ => Err(ApiError::new(ErrorCode::RequestTimedOut, "this broker has not received the change yet")),
+            _ => Err(ApiError::new(
+                ErrorCode::RequestTimedOut,
+                "the controller made the change, but this broker has not received the updated metadata yet",
+            )),
         }
     }
 

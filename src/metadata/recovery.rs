@@ -73,12 +73,14 @@ impl Recovery {
     pub fn epoch_after(&self, epoch: i32) -> Result<i32, String> {
         let seconds = (self.now_ms.saturating_sub(CLOCK_START_MS) / 1000).clamp(0, 1 << 30) as i32;
         let next = epoch.checked_add(EPOCH_STRIDE).filter(|next| *next < i32::MAX - EPOCH_STRIDE);
-        next.map(|next| next.max(seconds)).ok_or_else(|| format!("epoch {epoch} is too large to increase"))
+        next.map(|next| next.max(seconds)).ok_or_else(|| format!("cannot increase epoch {epoch}: it would overflow"))
     }
 
     fn id_after(&self, id: i64) -> Result<i64, String> {
         let micros = self.now_ms.saturating_sub(CLOCK_START_MS).clamp(0, 1 << 42) * 1000;
-        id.checked_add(ID_STRIDE).map(|next| next.max(micros)).ok_or_else(|| format!("{id} is too large to increase"))
+        id.checked_add(ID_STRIDE)
+            .map(|next| next.max(micros))
+            .ok_or_else(|| format!("cannot increase {id}: it would overflow"))
     }
 
     /// The image after the recovery.

@@ -19,7 +19,8 @@ const ALERTS: &[AlertRow<&str>] = &[
         "The cluster does not have exactly one active controller. Check that a majority of controllers is running and \
          that Prometheus scrapes every controller"),
     ("OttlaPartitionsOffline", "1m", "critical", "kafka_controller_kafkacontroller_offlinepartitionscount{JOB} > 0",
-        "Partitions cannot be read or written. `ottla_partition_without_leader` lists them with the reason"),
+        "Some partitions have no leader and cannot be read or written. The metric `ottla_partition_without_leader` \
+         shows which ones and why"),
     ("OttlaBelowMinIsr", "1m", "critical",
         "sum by (job) (kafka_server_replicamanager_underminisrpartitioncount{JOB}) > 0",
         "Partitions are below min.insync.replicas, so writes with acks=all fail. Bring the missing broker back"),
@@ -46,9 +47,10 @@ const ALERTS: &[AlertRow<&str>] = &[
         "A registered broker is fenced. `/health/ready` shows which broker"),
     ("OttlaUncleanElection", "0m", "warning",
         "increase(kafka_controller_controllerstats_uncleanleaderelections_total{JOB}[10m]) > 0",
-        "An unclean leader election may have lost committed records. Compare the data with what producers sent"),
+        "An unclean leader election may have lost committed records. Check the affected topics for missing records"),
     ("OttlaConsumerLag", "10m", "warning", "max by (job, consumergroup, topic) (kafka_consumergroup_lag{JOB}) > 100000",
-        "A consumer group is falling behind. Adjust the threshold for each topic"),
+        "A consumer group is falling behind. Check its consumers. If this lag is normal for the topic, adjust the \
+         alert's threshold"),
     ("OttlaCompactionFailed", "0m", "warning", "kafka_log_logcleanermanager_uncleanable_partitions_count{JOB} > 0",
         "Log compaction failed. Check the log for the partition and the cause; compaction is retried after a restart"),
     ("OttlaUnclaimedLogs", "10m", "warning", "ottla_unclaimed_partitions{JOB} > 0",

@@ -34,7 +34,8 @@ impl Condition {
         text: "authentication or authorization with a controller failed",
         sessions_unlogged: 1,
         alert: ("OttlaControllerRefuses", "1m", "critical"),
-        cause: "A certificate is not trusted, authentication fails, or this node is not authorized",
+        cause: "The connection to a controller failed because of an untrusted certificate, invalid credentials or \
+                missing permissions",
         solution: "Fix the trust store or the credentials for the controller listener. List every node in \
                    `super.users` on every controller",
     };
@@ -54,8 +55,10 @@ impl Condition {
         text: "a voter is not responding",
         sessions_unlogged: 3,
         alert: ("OttlaVoterSilent", "5m", "warning"),
-        cause: "The voter is down or unreachable, or its disk was replaced. The quorum can tolerate one fewer failure",
-        solution: "Start the voter, or remove it if the quorum is dynamic. Do not stop another voter until then",
+        cause: "The voter is down or unreachable, or its disk was replaced. The quorum is one failure closer to losing \
+                its majority",
+        solution: "Start the voter. In a dynamic quorum, you can remove it instead. Do not stop any other voter in the \
+                   meantime",
     };
     pub const VOTER_LAGS: Condition = Condition {
         name: "voter_lags",
@@ -63,7 +66,8 @@ impl Condition {
         sessions_unlogged: 3,
         alert: ("OttlaVoterLags", "5m", "warning"),
         cause: "The voter responds but is missing committed metadata",
-        solution: "This is normal shortly after the voter starts. Otherwise, check its disk and network",
+        solution: "A voter normally lags for a short time after it starts. If the lag persists, check the voter's disk \
+                   and network",
     };
     pub const CATCHING_UP: Condition = Condition {
         name: "catching_up",
@@ -79,8 +83,8 @@ impl Condition {
         text: "a data directory is stalled",
         sessions_unlogged: 0,
         alert: ("OttlaDiskStalled", "0m", "critical"),
-        cause: "A read or write has taken longer than `ottla.disk.stall.timeout.ms`, or reads are failing. The \
-                directory's replicas have left the ISR, except where no other replica is in sync",
+        cause: "A read or write has taken longer than `ottla.disk.stall.timeout.ms`, or reads are failing. Each \
+                replica in the directory leaves the ISR, unless it is the last in-sync replica",
         solution: "Check the disk, the disk controller or the network storage. The replicas rejoin automatically when \
                    I/O recovers",
     };
@@ -89,8 +93,8 @@ impl Condition {
         text: "a data directory has just recovered from a stall",
         sessions_unlogged: 0,
         alert: ("OttlaDiskOnProbation", "5m", "warning"),
-        cause: "The directory's replicas stay out of the ISR for a period that doubles with each stall, so that \
-                leadership does not flap",
+        cause: "The directory's replicas wait before they rejoin the ISR, so that an unreliable disk does not cause \
+                repeated leader changes. The wait doubles with each stall",
         solution: "Wait. If the condition recurs, replace the disk",
     };
     pub const RECORDS_UNREADABLE: Condition = Condition {
@@ -98,7 +102,8 @@ impl Condition {
         text: "damaged records cannot be repaired",
         sessions_unlogged: 0,
         alert: ("OttlaRecordsUnreadable", "0m", "critical"),
-        cause: "No available replica has a good copy of the records. Consumers of this replica cannot read past them",
+        cause: "No available replica has an intact copy of the damaged records. Consumers that fetch from this broker \
+                cannot read past those records",
         solution: "Start the brokers that host the other replicas; the repair is retried every few seconds. If no \
                    replica has a good copy, restore the topic from a backup, or discard the records with `ottla \
                    skip-damaged`",
@@ -108,8 +113,8 @@ impl Condition {
         text: "the index of a data directory is damaged",
         sessions_unlogged: 0,
         alert: ("OttlaIndexDamaged", "1m", "critical"),
-        cause: "The node restarts automatically to rebuild the index. The condition persists if there is not enough \
-                free space for the rebuild, or if a replica has lost its log and no other broker leads the partition",
+        cause: "The node restarts automatically to rebuild the index. The condition persists if the disk is too full \
+                for the rebuild. It also persists if a replica's log is lost and there is no leader to copy it from",
         solution: "Free up disk space, or start the brokers that host the other replicas. See \"Damaged index\" in \
                    docs/operate/disk-faults.md",
     };
@@ -118,8 +123,8 @@ impl Condition {
         text: "damaged data is being repaired",
         sessions_unlogged: 3,
         alert: ("OttlaReplicaDamaged", "10m", "warning"),
-        cause: "A read or the scrubber found corrupt or missing data. The replica leaves the ISR, fetches the records \
-                from another replica, and rejoins",
+        cause: "A read or a background check found corrupt or missing data. The replica leaves the ISR, fetches the \
+                records from another replica, and rejoins",
         solution: "Wait. If the condition persists, check that the disk has free space. If it recurs, replace the disk",
     };
     pub const TASK_PANICKED: Condition = Condition {
@@ -127,8 +132,8 @@ impl Condition {
         text: "a task has panicked",
         sessions_unlogged: 0,
         alert: ("OttlaTaskPanicked", "0m", "warning"),
-        cause: "A bug closed a connection or crashed a task, which was restarted. A panic in a critical task \
-                terminates the process instead",
+        cause: "A bug caused a panic. The node closed the affected connection or restarted the affected task, and is \
+                still running. Only a panic in a critical task terminates the process",
         solution: "Report the bug and include the panic message from standard error. The condition clears after ten \
                    minutes",
     };
@@ -145,7 +150,7 @@ impl Condition {
         text: "no user can authenticate with SCRAM",
         sessions_unlogged: 1,
         alert: ("OttlaNoScramUser", "5m", "critical"),
-        cause: "A listener has SCRAM enabled, but the cluster has no credentials for its mechanisms",
+        cause: "A listener has SCRAM enabled, but no user has credentials for the listener's SCRAM mechanisms",
         solution: "Add users with `kafka-configs` through another listener. If the cluster is still empty, you can \
                    instead reformat every controller with the same `--add-scram` options",
     };
@@ -154,9 +159,10 @@ impl Condition {
         text: "SCRAM users specified at format time do not exist",
         sessions_unlogged: 1,
         alert: ("OttlaFormattedUsersMissing", "5m", "warning"),
-        cause: "`--add-scram` takes effect only on the first controller that becomes active. That controller was \
-                formatted without these users",
-        solution: "Add the users with `kafka-configs`. If they are not needed, the warning clears at the next restart",
+        cause: "The cluster uses only the `--add-scram` options of its first active controller, and that controller \
+                was formatted without these users",
+        solution: "Add the users with `kafka-configs`. If you do not need them, ignore the warning; it clears at the \
+                   next restart",
     };
     pub const MIRROR_LATE: Condition = Condition {
         name: "mirror_late_records",
@@ -164,15 +170,16 @@ impl Condition {
         sessions_unlogged: 0,
         alert: ("OttlaMirrorLateRecords", "0m", "critical"),
         cause: "A producer is still writing to the old cluster. Its records are missing from this cluster",
-        solution: "Switch that producer to this cluster, and copy the records at the offsets listed by `ottla \
-                   cluster-mirrors --describe`. Then use `--delete` to stop monitoring the source",
+        solution: "Switch the producer to this cluster. Copy the missing records; `ottla cluster-mirrors --describe` \
+                   lists their offsets. Then delete the mirror with `--delete` to stop monitoring the source",
     };
     pub const MIRROR_FAILED: Condition = Condition {
         name: "mirror_failed",
         text: "a mirrored partition has failed",
         sessions_unlogged: 0,
         alert: ("OttlaMirrorFailed", "0m", "warning"),
-        cause: "Mirroring cannot continue without skipping or dropping records, or the topic was deleted at the source",
+        cause: "Mirroring stopped because continuing would skip or discard records, or because the source topic was \
+                deleted",
         solution: "Run `ottla cluster-mirrors --describe --failed` to see what would be lost. Use `--recover` to \
                    accept the loss",
     };
@@ -192,11 +199,12 @@ impl Condition {
         text: "another cluster owns the tiered storage",
         sessions_unlogged: 0,
         alert: ("OttlaTierOtherOwner", "0m", "critical"),
-        cause: "This cluster was just restored or is a copy of another cluster, or another cluster with the same ID \
-                has claimed the bucket. This cluster does not upload or delete anything, so its disks fill up",
-        solution: "After a restore or recovery, wait; the message shows what is pending. Otherwise, stop one of the \
-                   two clusters permanently. To keep this cluster, set `ottla.tier.take.over` to the generation in the \
-                   message",
+        cause: "Only one cluster at a time can write to the bucket, and this cluster is not the owner. That happens \
+                after a restore, or when two clusters have the same ID, as with a cloned cluster. This cluster cannot \
+                upload or delete objects, so records accumulate on its disks",
+        solution: "After a restore or recovery, wait for the step that `/health/ready` shows. If two clusters share \
+                   the bucket, shut one down permanently. To make this cluster the owner, set `ottla.tier.take.over` \
+                   to the generation number that `/health/ready` shows",
     };
     pub const TIER_FAILS: Condition = Condition {
         name: "tier_fails",
@@ -205,8 +213,8 @@ impl Condition {
         alert: ("OttlaTierFails", "5m", "warning"),
         cause: "The bucket is unavailable or rejects the credentials. Old records cannot be read, and local data \
                 cannot be offloaded",
-        solution: "See the message for the cause. If it suggests no remedy, check the bucket and the credentials; the \
-                   broker retries automatically",
+        solution: "See `/health/ready` for the cause and any suggested remedy. Check the bucket and the credentials. \
+                   The broker retries automatically",
     };
     pub const TIER_LAGS: Condition = Condition {
         name: "tier_uploads_lag",
@@ -215,27 +223,28 @@ impl Condition {
         alert: ("OttlaTierUploadsLag", "15m", "warning"),
         cause: "Uploads are overdue by more than ten times `remote.log.manager.task.interval.ms`. The records remain \
                 on local disks and would be missing from a restore",
-        solution: "This is normal for a while after you enable tiering on a topic with existing records. Otherwise, \
-                   check the bucket, the network and `remote.log.manager.copy.max.bytes.per.second`",
+        solution: "Uploads normally lag for a while after you enable tiering on a topic with existing records. \
+                   Otherwise, check the bucket, the network and `remote.log.manager.copy.max.bytes.per.second`",
     };
     pub const RESTORE_POINT_OLD: Condition = Condition {
         name: "tier_restore_point_old",
         text: "the tiered storage restore point is out of date",
         sessions_unlogged: 1,
         alert: ("OttlaTierRestorePointOld", "5m", "warning"),
-        cause: "No restore point has been written for more than three times `ottla.tier.restore.point.interval.ms`. A \
-                restore from the bucket would miss later changes",
-        solution: "Check the log of the live broker with the lowest ID to see why it cannot write to the bucket",
+        cause: "No restore point (a metadata snapshot in the bucket) has been written for more than three times \
+                `ottla.tier.restore.point.interval.ms`. A restore from the bucket would miss later changes",
+        solution: "Restore points are written by the live broker with the lowest ID. Check that broker's log for the \
+                   cause",
     };
     pub const JOB_OPEN: Condition = Condition {
         name: "order_open",
         text: "an erasure, re-encryption or key rotation job has not completed",
         sessions_unlogged: 0,
         alert: ("OttlaOrderOpen", "0m", "warning"),
-        cause: "The job started more than a day ago, but the records or the old keys are still stored on a broker or \
-                in tiered storage",
-        solution: "Start the broker named in the message, or unregister it and destroy its disks. If the job is \
-                   waiting for tiered storage, restore access to the bucket",
+        cause: "The job started more than a day ago, but a broker or tiered storage still holds records or old keys \
+                that the job must remove",
+        solution: "Start the broker that the job is waiting for. If that broker will not return, unregister it and \
+                   destroy its disks. If the job is waiting for tiered storage, restore access to the bucket",
     };
 
     /// Every condition: those of the quorum, disks, users, mirrors, the tier and orders, each the gravest first.
@@ -283,10 +292,10 @@ pub const MIRROR_INCOMPLETE: Condition = Condition {
     text: "a mirror is missing a topic, group offset or ACL from its source",
     sessions_unlogged: 3,
     alert: ("OttlaMirrorIncomplete", "5m", "warning"),
-    cause: "The topic, offset or ACL cannot be created on this cluster, or conflicts with one that already exists. The \
-            missing item blocks a cutover and would be unavailable after a failover",
-    solution: "Run `ottla cluster-mirrors --describe` to list each item and its remedy. To skip an item, exclude it \
-               with `--alter`",
+    cause: "The mirror could not copy a topic, offset or ACL: creating it failed, or it conflicts with an existing \
+            one. A cutover is blocked until this is fixed. After a failover, the item would be missing",
+    solution: "Run `ottla cluster-mirrors --describe` to list the missing items and their remedies. To skip an item, \
+               exclude it with `--alter`",
 };
 
 /// [`Condition::ALL`], whose length is exported, and the conditions that came later.
@@ -300,9 +309,9 @@ pub const STATE_LIMITED: Condition = Condition {
     text: "new producers, groups or offsets are rejected",
     sessions_unlogged: 0,
     alert: ("OttlaStateLimited", "5m", "warning"),
-    cause: "The memory used for producers, groups or committed offsets has reached either the per-principal limit or \
-            the total limit. Both limits are derived from `ottla.memory.bytes`. New producers, groups or offsets are \
-            rejected with `POLICY_VIOLATION`; existing ones keep working",
-    solution: "Check the log for the limit and the principal. Delete unused groups, fix any client that keeps creating \
-               producers, or increase `ottla.memory.bytes`",
+    cause: "The broker has reached a memory limit for producer state, groups or committed offsets. There is a limit \
+            for each principal and a total limit, both derived from `ottla.memory.bytes`. New producers, groups or \
+            offsets are rejected with `POLICY_VIOLATION`; existing ones keep working",
+    solution: "The broker's log shows which limit was reached, and by which principal. Delete unused groups, fix any \
+               client that keeps creating producers, or increase `ottla.memory.bytes`",
 };

@@ -32,7 +32,7 @@ const SECTIONS: &[(&str, &[PanelRow])] = &[
         ("Bytes out", "Bps",
             r#"sum by (instance) (rate(kafka_server_brokertopicmetrics_bytesout_total{JOB,topic!=""}[RATE]))"#,
             "{{instance}}"),
-        ("Records in, by topic", "cps",
+        ("Incoming records by topic", "cps",
             r#"topk(20, sum by (topic) (rate(kafka_server_brokertopicmetrics_messagesin_total{JOB,topic!=""}[RATE])))"#,
             "{{topic}}"),
         ("Consumer group lag", "short", "topk(20, sum by (consumergroup, topic) (kafka_consumergroup_lag{JOB}))",

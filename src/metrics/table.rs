@@ -52,19 +52,20 @@ metrics! {
         "Reads that found corrupt data on disk. The corrupt data was not served.";
     PARTITION_COUNT Gauge "kafka_server_replicamanager_partitioncount" [] "Partitions hosted by this broker.";
     LATE_TRANSACTIONS Gauge "kafka_server_replicamanager_partitionswithlatetransactionscount" []
-        "Leader partitions with a transaction that has been open too long. Find the transaction with \
-         `kafka-transactions.sh find-hanging`.";
+        "Partitions led by this broker in which an open transaction has been idle for more than \
+         transaction.max.timeout.ms plus five minutes. Find the transaction with `kafka-transactions.sh find-hanging`.";
     VERIFICATION_FAILURES Counter "kafka_server_addpartitionstotxnmanager_verificationfailurerate_total" []
-        "Writes rejected because the partition could not be verified as part of the transaction.";
+        "Transactional writes rejected because the broker could not verify that the partition had been added to the \
+         transaction.";
     TRANSACTIONAL_IDS Gauge "ottla_transactional_ids" ["state"]
         "Transactional IDs that this broker coordinates, by the state of their latest transaction.";
     LEADER_COUNT Gauge "kafka_server_replicamanager_leadercount" [] "Partitions led by this broker.";
     UNDER_REPLICATED Gauge "kafka_server_replicamanager_underreplicatedpartitions" []
-        "Leader partitions with fewer in-sync replicas than assigned replicas.";
+        "Under-replicated partitions led by this broker.";
     UNDER_MIN_ISR Gauge "kafka_server_replicamanager_underminisrpartitioncount" []
-        "Leader partitions with fewer in-sync replicas than min.insync.replicas.";
+        "Partitions led by this broker whose ISR is smaller than min.insync.replicas.";
     AT_MIN_ISR Gauge "kafka_server_replicamanager_atminisrpartitioncount" []
-        "Leader partitions with exactly min.insync.replicas in-sync replicas.";
+        "Partitions led by this broker whose ISR size equals min.insync.replicas.";
     ISR_SHRINKS Counter "kafka_server_replicamanager_isrshrinks_total" []
         "Followers that left the ISR of a partition led by this broker.";
     ISR_EXPANDS Counter "kafka_server_replicamanager_isrexpands_total" []
@@ -90,10 +91,10 @@ metrics! {
     OFFLINE_PARTITIONS Gauge "kafka_controller_kafkacontroller_offlinepartitionscount" []
         "Partitions without a leader. Reported by the active controller.";
     OFFLINE_PARTITION Gauge "ottla_partition_without_leader" ["topic" "partition" "why"]
-        "1 for each partition without a leader (at most 100), with the reason. Reported by the active controller.";
+        "1 for each partition without a leader; the `why` label gives the reason. Lists at most 100 partitions. \
+         Reported by the active controller.";
     OUT_OF_SYNC Gauge "ottla_replicas_out_of_sync" ["broker"]
-        "Out-of-sync replicas of partitions that this broker leads. The label identifies the broker that hosts the \
-         replicas.";
+        "Out-of-sync replicas of partitions that this broker leads. The `broker` label identifies the follower.";
     GLOBAL_TOPICS Gauge "kafka_controller_kafkacontroller_globaltopiccount" []
         "Topics in the cluster. Reported by the active controller.";
     GLOBAL_PARTITIONS Gauge "kafka_controller_kafkacontroller_globalpartitioncount" []
@@ -115,22 +116,24 @@ metrics! {
     PARTITION_UNDER_REPLICATED Gauge "kafka_cluster_partition_underreplicated" ["topic" "partition"]
         "1 if the ISR is smaller than the replica list.";
     PARTITION_ISR Gauge "kafka_cluster_partition_insyncreplicascount" ["topic" "partition"]
-        "Number of in-sync replicas. Followers report 0.";
+        "Number of in-sync replicas of the partition. Always 0 on a follower.";
     PARTITION_REPLICAS Gauge "kafka_cluster_partition_replicascount" ["topic" "partition"]
-        "Number of replicas. Followers report 0.";
+        "Number of replicas of the partition. Always 0 on a follower.";
     PARTITION_LSO_LAG Gauge "kafka_cluster_partition_laststableoffsetlag" ["topic" "partition"]
         "High watermark minus last stable offset.";
     LOG_SIZE Gauge "kafka_log_log_size" ["topic" "partition"] "Log size in bytes.";
     LOG_START Gauge "kafka_log_log_logstartoffset" ["topic" "partition"] "First readable offset.";
-    LOG_END Gauge "kafka_log_log_logendoffset" ["topic" "partition"] "Offset of the next record.";
+    LOG_END Gauge "kafka_log_log_logendoffset" ["topic" "partition"]
+        "Log end offset: the offset of the next record to be appended.";
     LOG_SEGMENTS Gauge "kafka_log_log_numlogsegments" ["topic" "partition"]
-        "Offset ranges in the log that expire as a unit (the equivalent of Kafka's segments).";
+        "Number of segments in the log. In Ottla, a segment is not a file but a range of offsets that expire together.";
     UNCLAIMED_PARTITIONS Gauge "ottla_unclaimed_partitions" []
-        "Partitions that are kept on disk but are not in the cluster metadata. See docs/operate/operations.md.";
+        "Partitions that exist on disk but not in the cluster metadata. Their data is kept. See \
+         docs/operate/operations.md.";
     OFFLINE_DIRECTORIES Gauge "kafka_log_logmanager_offlinelogdirectorycount" []
         "Data directories that are offline after a failure.";
     CLEANER_DIRTY Gauge "kafka_log_logcleanermanager_max_dirty_percent" []
-        "Highest dirty ratio of any compacted log, as a percentage of its cleanable bytes.";
+        "Highest dirty ratio of any compacted log, in percent.";
     CLEANER_LAST_RUN Gauge "kafka_log_logcleanermanager_time_since_last_run_ms" []
         "Milliseconds since compaction last checked for dirty logs.";
     CLEANER_UNCLEANABLE Gauge "kafka_log_logcleanermanager_uncleanable_partitions_count" []
@@ -140,7 +143,7 @@ metrics! {
     CLEANER_TIME Gauge "kafka_log_logcleaner_max_clean_time_secs" []
         "Duration of the longest compaction in the last cleaner run, in seconds.";
     CLEANER_DELAY Gauge "kafka_log_logcleaner_max_compaction_delay_secs" []
-        "Longest time by which a log's compaction is overdue according to max.compaction.lag.ms, in seconds.";
+        "Longest compaction delay beyond max.compaction.lag.ms, in seconds.";
     CLEANER_RECOPY Gauge "kafka_log_logcleaner_cleaner_recopy_percent" []
         "Bytes written by the last compaction, as a percentage of the bytes read.";
     CLEANER_BUFFER Gauge "kafka_log_logcleaner_max_buffer_utilization_percent" []
@@ -148,27 +151,27 @@ metrics! {
     CONNECTIONS Gauge "kafka_server_socket_server_metrics_connection_count" ["listener"] "Open connections.";
     REQUESTS Counter "kafka_network_requestmetrics_requests_total" ["request"] "Completed requests, by API.";
     REQUEST_TIME Counter "kafka_network_requestmetrics_totaltimems_sum" ["request"]
-        "Total time from receiving requests to responding, in milliseconds.";
+        "Total time spent handling requests, from arrival to response, in milliseconds.";
     REQUEST_DURATION Histogram "ottla_request_duration_seconds" ["request"]
         "Time from receiving a request to responding, by API. For fetches, this includes waiting for records.";
     REQUEST_ERRORS Counter "kafka_network_requestmetrics_errors_total" ["request" "error"]
-        "Errors in responses, by API and error code, counted once per affected partition, group or other item. NONE is \
-         not counted.";
+        "Errors in responses, by API and error code. Each affected partition, group or other item counts as one error. \
+         The code NONE is not counted.";
     FAILED_LOGINS Counter "kafka_server_socket_server_metrics_failed_authentication_total" ["listener"]
         "Connections that failed the TLS handshake or SASL authentication.";
     CERTIFICATE_EXPIRY Gauge "ottla_certificate_expiry_timestamp_seconds" ["listener" "store"]
-        "Certificate expiry, as a Unix timestamp: the earliest expiry in the keystore (`key`), or the latest expiry in \
-         the truststore (`trust`).";
+        "Certificate expiry time, as a Unix timestamp. For the keystore (`key`), this is when the first certificate \
+         expires. For the truststore (`trust`), it is when the last one expires.";
     QUOTA_THROTTLE Gauge "kafka_server_quota_throttle_time" ["resource" "user" "clientId"]
-        "Average throttle time of a client that exceeds its quota, in milliseconds. Labels that do not apply to the \
-         quota are empty.";
+        "Average throttle time of a client that exceeds its quota, in milliseconds. The `user` or `clientId` label is \
+         empty if the quota does not depend on it.";
     QUOTA_BYTES Gauge "kafka_server_quota_byte_rate" ["resource" "user" "clientId"]
-        "Bytes per second that a client produces or fetches. Reported only while a quota of this type is set.";
+        "Bytes per second that a client produces or fetches. Reported only while a byte rate quota is set.";
     QUOTA_TIME Gauge "kafka_server_quota_request_time" ["resource" "user" "clientId"]
-        "Percentage of one thread's time spent on a client's requests. Reported only while a quota of this type is \
-         set.";
+        "Time spent on a client's requests, as a percentage of one thread. Reported only while a request quota is set.";
     QUOTA_MUTATIONS Gauge "kafka_server_quota_mutation_rate" ["resource" "user" "clientId"]
-        "Partitions per second that a client creates or deletes. Reported only while a quota of this type is set.";
+        "Partitions that a client creates or deletes per second. Reported only while a controller mutation quota is \
+         set.";
     QUOTA_TOKENS Gauge "kafka_server_quota_tokens" ["resource" "user" "clientId"]
         "Partitions that a client can currently create or delete within its quota.";
     FETCH_SESSIONS Gauge "kafka_server_fetchsessioncache_numincrementalfetchsessions" [] "Fetch sessions.";
@@ -183,8 +186,8 @@ metrics! {
     GROUP_OFFSET Gauge "kafka_consumergroup_current_offset" ["consumergroup" "topic" "partition"]
         "Committed offset of a consumer group, or start offset of a share group. Reported by the group coordinator.";
     GROUP_LAG Gauge "kafka_consumergroup_lag" ["consumergroup" "topic" "partition"]
-        "High watermark minus committed offset. For a share group, the number of unprocessed records. Reported by the \
-         group coordinator.";
+        "A group's lag. For a consumer group, this is the high watermark minus the committed offset. For a share \
+         group, it is the number of unprocessed records. Reported by the group coordinator.";
     GROUP_OFFSET_SUM Gauge "kafka_consumergroup_current_offset_sum" ["consumergroup" "topic"]
         "Sum of a group's offsets over the partitions of a topic. Reported by the group coordinator.";
     GROUP_LAG_SUM Gauge "kafka_consumergroup_lag_sum" ["consumergroup" "topic"]
@@ -192,21 +195,23 @@ metrics! {
     GROUP_MEMBERS Gauge "kafka_consumergroup_members" ["consumergroup"]
         "Members of a group. Reported by the group coordinator.";
     GROUP_LAG_SECONDS Gauge "ottla_consumergroup_lag_seconds" ["consumergroup" "topic"]
-        "Age of a group's oldest unread record, based on its timestamp; 0 if only transaction markers remain.";
+        "Age of a group's oldest unread record, based on the record's timestamp. Unread transaction markers alone give \
+         an age of 0.";
     SHARE_UNDER_WAY Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" ["group" "topic" "partition"]
-        "In-flight records, from a share group's start offset to the last delivered record. Reported by the leader.";
+        "In-flight records of a share group: those between its start offset and the last delivered record. Reported by \
+         the leader.";
     SHARE_LOCKED Gauge "ottla_share_locked_records" ["group" "topic" "partition"]
         "Records currently acquired by share group members. Reported by the leader.";
     SHARE_EXPIRED Counter "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total"
         ["group" "topic" "partition"]
-        "Records whose acquisition lock expired before acknowledgement. Resets when the leader changes or the group \
-         becomes active again.";
+        "Records whose acquisition lock expired before acknowledgement. Resets when the partition leader changes or an \
+         inactive group resumes consuming.";
     SHARE_DELIVERED Counter "ottla_share_delivered_records_total" ["group" "topic" "partition"]
-        "Records delivered to share group members, including redeliveries. Resets when the leader changes or the group \
-         becomes active again.";
+        "Records delivered to share group members, including redeliveries. Resets when the partition leader changes or \
+         an inactive group resumes consuming.";
     SHARE_ARCHIVED Counter "ottla_share_archived_records_total" ["group" "topic" "partition"]
         "Records that a share group archived because they were rejected or reached the delivery limit. Resets when the \
-         leader changes or the group becomes active again.";
+         partition leader changes or an inactive group resumes consuming.";
     SHARE_ACKNOWLEDGED Counter "kafka_server_sharegroupmetrics_recordacknowledgements_total" ["ackType"]
         "Records acknowledged by share group members, by type: Accept, Release, Reject or Renew.";
     DEAD_LETTERS Counter "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total" ["group"]
@@ -216,12 +221,13 @@ metrics! {
     DEAD_LETTER_FAILURES Counter "kafka_server_sharegroupmetrics_deadletterqueuefailedproducerequests_total" ["group"]
         "Failed produce requests to a share group's dead-letter topic.";
     MIRROR_LAG Gauge "ottla_mirror_lag_records" ["mirror" "topic" "partition"]
-        "Lag of a mirrored partition behind its source, in offsets. Reported by the leader, except while mirroring is \
+        "Lag of a mirrored partition behind its source, in offsets. Reported by the leader. Absent while mirroring is \
          paused or the source is unreachable.";
     MIRROR_BEHIND Gauge "ottla_mirror_behind_seconds" ["mirror" "topic" "partition"]
-        "Time since a mirrored partition was last caught up with its source. If it has never caught up, the time since \
-         this broker began mirroring it. Reported by the leader.";
-    MIRROR_BYTES Counter "ottla_mirror_copied_bytes_total" ["mirror"] "Bytes of batches copied from the source.";
+        "Time since a mirrored partition was last caught up with its source. If the partition has never caught up, the \
+         time is measured from when this broker began mirroring it. Reported by the leader.";
+    MIRROR_BYTES Counter "ottla_mirror_copied_bytes_total" ["mirror"]
+        "Bytes of record batches that a mirror has copied from its source cluster.";
     MIRROR_PARTITIONS Gauge "ottla_mirror_partitions" ["mirror" "state"]
         "Mirrored partitions by state: MIRRORING, PAUSED, STOPPING, STOPPED or FAILED. Reported by the live broker \
          with the lowest ID.";
@@ -229,16 +235,17 @@ metrics! {
         "Errors in a mirror's last metadata sync, by area: source, topics, settings, acls, quotas, groups. Reported by \
          the live broker with the lowest ID.";
     MIRROR_SILENCE Gauge "ottla_mirror_source_silence_seconds" ["mirror"]
-        "Time since the source last responded to a mirror's metadata sync. Absent until the first response. Reported \
-         by the live broker with the lowest ID.";
+        "Time since the source cluster last responded to a mirror's periodic metadata requests. Absent until the first \
+         response. Reported by the live broker with the lowest ID.";
     MIRROR_LATE Gauge "ottla_mirror_late_records" ["mirror" "stop"]
-        "Number of offsets in the source cluster that are past the cutover point, by type of cutover: `drained` or \
-         `forced`. Reported by the live broker with the lowest ID.";
+        "Records on a mirror's source cluster that come after the cutover point and were not copied, counted in \
+         offsets. The `stop` label is the type of cutover: `drained` or `forced`. Reported by the live broker with the \
+         lowest ID.";
     TIER_COPY_BYTES Counter "kafka_server_brokertopicmetrics_remotecopybytes_total" ["topic"]
         "Bytes uploaded to tiered storage. Tiered storage metrics are present only if ottla.tier.url is set.";
     TIER_COPY_REQUESTS Counter "kafka_server_brokertopicmetrics_remotecopyrequests_total" ["topic"]
-        "Uploads to tiered storage. One uploaded object holds data from many partitions, so use \
-         `ottla_tier_requests_total` to count billed requests.";
+        "Uploads to tiered storage. This is not the number of requests to the bucket, because many partitions share \
+         one object. For billed requests, see `ottla_tier_requests_total`.";
     TIER_COPY_ERRORS Counter "kafka_server_brokertopicmetrics_remotecopyerrors_total" ["topic"]
         "Failed uploads to tiered storage.";
     TIER_FETCH_BYTES Counter "kafka_server_brokertopicmetrics_remotefetchbytes_total" ["topic"]
@@ -248,52 +255,55 @@ metrics! {
     TIER_FETCH_ERRORS Counter "kafka_server_brokertopicmetrics_remotefetcherrors_total" ["topic"]
         "Failed reads from tiered storage.";
     TIER_DELETE_REQUESTS Counter "kafka_server_brokertopicmetrics_remotedeleterequests_total" ["topic"]
-        "Requests to advance a log's start offset in tiered storage.";
+        "Requests to delete a partition's oldest records from tiered storage.";
     TIER_DELETE_ERRORS Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" ["topic"]
-        "Failed requests to advance a log's start offset in tiered storage.";
+        "Failed requests to delete a partition's oldest records from tiered storage.";
     TIER_START_REQUESTS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstaterequests_total" ["topic"]
-        "Requests by followers for the log state that they need to start replicating from the end of the tiered data.";
+        "Attempts by followers to rebuild a partition's state from tiered storage, so that they need not replicate the \
+         tiered records.";
     TIER_START_ERRORS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstateerrors_total" ["topic"]
-        "Failed requests by followers for the log state that they need to start replicating from the end of the tiered \
-         data.";
+        "Failed attempts by followers to rebuild a partition's state from tiered storage.";
     TIER_LAG_BYTES Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"]
-        "Bytes in leader partitions that are not yet uploaded to tiered storage.";
+        "Bytes not yet uploaded to tiered storage, for partitions led by this broker.";
     TIER_LAG_SEGMENTS Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" ["topic"]
-        "Offset ranges that are not yet uploaded to tiered storage (the equivalent of Kafka's segments).";
+        "Segments (offset ranges) not yet uploaded to tiered storage.";
     TIER_DELETE_LAG Gauge "kafka_server_brokertopicmetrics_remotedeletelagbytes" []
-        "Bytes in objects pending deletion. Reported by the live broker with the lowest ID.";
+        "Total size of the objects waiting to be deleted from the bucket, in bytes. Reported by the live broker with \
+         the lowest ID.";
     TIER_DELETE_LAG_PACKS Gauge "kafka_server_brokertopicmetrics_remotedeletelagsegments" []
-        "Objects pending deletion (the equivalent of Kafka's segments). Reported by the live broker with the lowest \
-         ID.";
+        "Objects waiting to be deleted from the bucket. Reported by the live broker with the lowest ID.";
     TIER_SIZE Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" ["topic"]
-        "Size of leader partitions in tiered storage, in bytes.";
+        "Bytes in tiered storage, for partitions led by this broker.";
     TIER_RUNS Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" ["topic"]
-        "Offset ranges that leader partitions have uploaded to tiered storage (the equivalent of Kafka's segments).";
+        "Segments (offset ranges) in tiered storage, for partitions led by this broker.";
     TIER_LAG_TIME Gauge "ottla_tier_upload_lag_seconds" ["topic"]
-        "How long the oldest pending upload to tiered storage has been due.";
-    TIER_REQUESTS Counter "ottla_tier_requests_total" ["kind"] "Requests to the bucket: put, get, delete, list.";
+        "How far behind schedule the oldest pending upload to tiered storage is.";
+    TIER_REQUESTS Counter "ottla_tier_requests_total" ["kind"]
+        "Requests to the bucket, by kind: put, get, delete, list.";
     TIER_FAILED Counter "ottla_tier_failed_requests_total" [] "Failed requests to the bucket.";
     TIER_OBJECTS Gauge "ottla_tier_objects" []
-        "Objects in the bucket that contain records. Reported by the live broker with the lowest ID.";
+        "Number of data objects in the bucket. Reported by the live broker with the lowest ID.";
     TIER_STORED Gauge "ottla_tier_stored_bytes" []
         "Bytes of records in the bucket. Reported by the live broker with the lowest ID.";
     TIER_DEAD Gauge "ottla_tier_dead_bytes" []
-        "Bytes of records in the bucket that are no longer needed. Reported by the live broker with the lowest ID.";
+        "Bytes of obsolete records that still occupy space in the bucket. Reported by the live broker with the lowest \
+         ID.";
     TIER_RESTORE_POINT_AGE Gauge "ottla_tier_restore_point_age_seconds" []
-        "Age of the last restore point. Reported by the live broker with the lowest ID, once that broker has written a \
-         restore point.";
+        "Age of the latest restore point (a metadata snapshot in the bucket). Reported by the live broker with the \
+         lowest ID. Absent until that broker has written a restore point.";
     CLIENT_INSTANCES Gauge "kafka_server_client_metrics_instance_count" []
         "Client instances that push metrics (KIP-714).";
     CLIENT_UNKNOWN Counter "kafka_server_client_metrics_unknown_subscription_request_count_total" []
-        "Client metrics pushes with an outdated subscription.";
+        "PushTelemetry requests with an outdated subscription ID.";
     CLIENT_THROTTLED Counter "kafka_server_client_metrics_throttle_count_total" []
         "Telemetry requests throttled for arriving too early.";
-    CLIENT_PUSHES Counter "kafka_server_client_metrics_plugin_export_count_total" [] "Client metrics pushes received.";
+    CLIENT_PUSHES Counter "kafka_server_client_metrics_plugin_export_count_total" []
+        "PushTelemetry requests received from clients.";
     CLIENT_UNREADABLE Counter "kafka_server_client_metrics_plugin_error_count_total" []
-        "Client metrics pushes that could not be decoded.";
+        "PushTelemetry requests whose metrics could not be decoded.";
     CLIENT_SERIES Gauge "ottla_client_series" [] "Time series pushed by clients, exported as `kafka_client_*`.";
     CLIENT_DROPPED Counter "ottla_client_points_dropped_total" []
-        "Data points pushed by clients that were dropped because a series limit was reached.";
+        "Client metric data points dropped because a limit on the number of time series was reached.";
     BROKERS Gauge "kafka_brokers" [] "Unfenced brokers. Reported by the active controller.";
     BROKER_ADDRESS Gauge "kafka_broker_info" ["id" "address"]
         "1 for each unfenced broker, with its first advertised address. Reported by the active controller.";
@@ -318,9 +328,9 @@ metrics! {
         "Node ID of the metadata quorum leader, or -1 if none.";
     RAFT_HIGH_WATERMARK Gauge "kafka_server_raftmetrics_high_watermark" [] "High watermark of the metadata log.";
     RAFT_LOG_END Gauge "kafka_server_raftmetrics_log_end_offset" []
-        "End offset of the metadata log on this node. An uncommitted entry counts as one record.";
+        "End offset of the metadata log on this node. Until a batch is committed, it counts as a single record.";
     RAFT_STATE Gauge "kafka_server_raftmetrics_current_state" ["current_state"]
-        "Always 1; the label is this node's quorum state: leader, follower, candidate or observer.";
+        "This node's quorum state, given in the label: leader, follower, candidate or observer. The value is always 1.";
     RAFT_VOTE Gauge "kafka_server_raftmetrics_current_vote" []
         "ID of the node that this voter voted for or follows, or -1 if none.";
     RAFT_VOTERS Gauge "kafka_server_raftmetrics_number_of_voters" []
@@ -328,9 +338,9 @@ metrics! {
     RAFT_OBSERVERS Gauge "kafka_server_raftmetrics_number_of_observers" []
         "Non-voting nodes that fetched metadata in the last five minutes. Reported by the active controller.";
     RAFT_APPEND_RATE Gauge "kafka_server_raftmetrics_append_records_rate" []
-        "Metadata records appended per second over the last 30 s; 0 except on the active controller.";
+        "Metadata records appended per second over the last 30 s. Only the active controller reports a nonzero value.";
     RAFT_FETCH_RATE Gauge "kafka_server_raftmetrics_fetch_records_rate" []
-        "Metadata records fetched per second over the last 30 s; 0 on the active controller.";
+        "Metadata records fetched per second over the last 30 s. The active controller reports 0.";
     RAFT_COMMIT_TIME Gauge "kafka_server_raftmetrics_commit_latency_avg" []
         "Average commit latency of this controller over the last 30 s, in milliseconds; NaN if there were no commits.";
     RAFT_REQUESTS Counter "kafka_server_raftchannelmetrics_request_total" [] "Quorum requests sent by this node.";
@@ -351,8 +361,8 @@ metrics! {
     DISK_WRITTEN Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" []
         "Bytes that the process has written to disk.";
     SYNC_DURATION Histogram "ottla_disk_sync_duration_seconds" []
-        "Time to write and sync one write group (appends that go to disk together). Excludes the sync if \
-         ottla.sync.before.ack=false.";
+        "Time to write one group of appends to disk and fsync it. With ottla.sync.before.ack=false, only the write is \
+         timed.";
     MEMORY Gauge "process_resident_memory_bytes" [] "Resident memory of the process.";
     CPU Counter "process_cpu_seconds_total" [] "User and system CPU time of the process, in whole seconds.";
     OPEN_FILES Gauge "process_open_fds" [] "Open file descriptors.";
@@ -360,31 +370,34 @@ metrics! {
     MEMORY_LIMIT Gauge "ottla_memory_limit_bytes" []
         "Memory limit of the broker: the smallest of ottla.memory.bytes, the machine's memory and the container limit.";
     MEMORY_SHARE Gauge "ottla_memory_share_bytes" ["kind"]
-        "Portion of the memory limit allocated to each purpose. Caches can exceed their portion while other memory is \
-         unused.";
+        "Memory budget for each kind of use. Caches can exceed their budget by borrowing unused memory.";
     MEMORY_USED Gauge "ottla_memory_used_bytes" ["kind"] "Memory in use for requests, responses, caches and state.";
-    MEMORY_WAITING Gauge "ottla_memory_waiting_fetch_count" [] "Fetch requests waiting for response memory.";
+    MEMORY_WAITING Gauge "ottla_memory_waiting_fetch_count" []
+        "Fetch requests waiting for memory to hold their responses.";
     FULL_DIRECTORIES Gauge "ottla_full_log_directory_count" []
         "Data directories that reject writes because their free space is below ottla.disk.reserve.bytes.";
     STALLED_DIRECTORIES Gauge "ottla_stalled_log_directory_count" []
-        "Data directories whose I/O hangs or fails, and whose replicas have left the ISR.";
-    DISK_STALLS Counter "ottla_disk_stalls_total" [] "Data directory stalls detected.";
+        "Data directories where I/O hangs or fails. Their replicas have left the ISR.";
+    DISK_STALLS Counter "ottla_disk_stalls_total" [] "Number of times that I/O in a data directory has stalled.";
     OLDEST_IO Gauge "ottla_disk_oldest_io_seconds" [] "Age of the oldest pending read or write in any data directory.";
     DAMAGED_REPLICAS Gauge "ottla_damaged_replica_count" [] "Replicas on this broker with records that cannot be read.";
     UNREPAIRABLE_REPLICAS Gauge "ottla_unrepairable_replica_count" []
-        "Damaged replicas for which no good copy was found.";
+        "Damaged replicas that cannot be repaired because no intact copy of the records was found.";
     DAMAGED_FILES Gauge "ottla_damaged_file_count" [] "Damaged data files and indexes that have not been replaced yet.";
     DAMAGED_FILES_FOUND Counter "ottla_damaged_files_total" [] "Data files that were found damaged or missing.";
-    REPAIRED_RANGES Counter "ottla_repaired_ranges_total" [] "Ranges of damaged batches that were replaced.";
+    REPAIRED_RANGES Counter "ottla_repaired_ranges_total" []
+        "Damaged offset ranges that were replaced with intact copies.";
     REBUILT_REPLICAS Counter "ottla_rebuilt_replicas_total" []
         "Damaged replicas that were emptied and fetched again from their leader.";
-    SCRUBBED_BYTES Counter "ottla_scrub_bytes_total" [] "Bytes that the scrubber has read to check for corruption.";
-    SCRUB_PASSES Counter "ottla_scrub_passes_total" [] "Completed scrubber passes over all data directories.";
+    SCRUBBED_BYTES Counter "ottla_scrub_bytes_total" []
+        "Bytes read by the scrubber, which checks stored data for corruption in the background.";
+    SCRUB_PASSES Counter "ottla_scrub_passes_total" []
+        "Completed background checks (scrubs) of all data directories for corruption.";
     PANICS Counter "ottla_panics_total" [] "Panics in any task or thread of this process.";
     DROPPED_LOG_LINES Counter "ottla_dropped_log_lines_total" []
         "Log lines dropped because standard output was blocked.";
     GROUP_COMMITS Counter "ottla_group_commits_total" []
-        "Write groups (appends that go to disk together) written to the data directories. Each needs one sync.";
+        "Group commits to the data directories. A group commit writes pending appends together and needs one fsync.";
     ARRANGED_BYTES Counter "ottla_arranged_bytes_total" []
         "Bytes rewritten in the background to store each partition's batches contiguously, which speeds up reads.";
     STORAGE_APPENDED Counter "ottla_storage_appended_bytes_total" []
@@ -393,42 +406,46 @@ metrics! {
         "Bytes written to disk, by stage: value_log (new writes), sealed (long-term data files) or index. Divide the \
          sum by `ottla_storage_appended_bytes_total` to get the write amplification.";
     STORAGE_UNSEALED Gauge "ottla_storage_unsealed_bytes" []
-        "Recently written bytes that are waiting to be sealed (moved into long-term data files, grouped by partition). \
-         Grows while the disk cannot keep up.";
+        "Recently written bytes that have not yet been moved into long-term data files. This backlog grows when the \
+         disk cannot keep up.";
     STORAGE_UNSORTED Gauge "ottla_storage_unsorted_bytes" []
         "Bytes of batches that are not yet grouped by partition on disk, because the disk was too busy to rewrite \
          them.";
     STORAGE_IO_WAIT Counter "ottla_storage_io_wait_milliseconds_total" ["class"]
-        "Time that the I/O scheduler delayed other work in favor of producers, by class: consumer (fetches), reclaim \
-         (freeing space, compaction, uploads) or optional (grouping data by partition, scrubbing).";
+        "Time that disk I/O was delayed to give priority to producers. The classes of delayed I/O are `consumer` \
+         (fetches), `reclaim` (freeing space, compaction, uploads) and `optional` (grouping data by partition, \
+         checking for corruption).";
     STORAGE_DEAD Gauge "ottla_storage_dead_bytes" []
         "Bytes of deleted batches that still occupy disk space.";
     STORAGE_FILES Gauge "ottla_storage_files" []
-        "Long-term data files. Excludes the files that hold recent writes (the value log).";
+        "Number of long-term data files. Files that hold recent writes are not counted.";
     STORAGE_ROWS_READ Counter "ottla_storage_upkeep_rows_read_total" []
         "Index entries read by background storage maintenance.";
     STORAGE_UPKEEP Gauge "ottla_storage_upkeep_running" []
         "1 while background storage maintenance is grouping batches by partition or reclaiming space.";
     STORAGE_FORMAT Gauge "ottla_storage_format" []
-        "1 while a data directory is being converted from storage format 1. Otherwise 2, which stands for format 2 or \
-         later.";
+        "Storage format of the data directories: 1 while any directory is still being converted from format 1, and 2 \
+         for all later formats.";
     BUILD Gauge "ottla_build_info" ["version" "commit"] "Always 1; the labels identify the build.";
     HTTP_REQUESTS Counter "ottla_http_requests_total" ["service" "status"]
         "HTTP responses sent by the schema registry (`registry`) and the REST proxy (`rest`).";
     HTTP_CONNECTIONS Gauge "ottla_http_connections" ["service"]
         "Open connections to the schema registry and the REST proxy.";
-    REGISTRY_SUBJECTS Gauge "ottla_registry_subjects" [] "Subjects, including soft-deleted ones.";
+    REGISTRY_SUBJECTS Gauge "ottla_registry_subjects" []
+        "Subjects in the schema registry, including soft-deleted ones.";
     REGISTRY_VERSIONS Gauge "ottla_registry_versions" []
-        "Versions of all subjects, including soft-deleted ones. Limited by `ottla.registry.versions.max`.";
+        "Schema versions in the registry, including soft-deleted ones. Limited by `ottla.registry.versions.max`.";
     REGISTRY_BYTES Gauge "ottla_registry_schema_bytes" []
-        "Bytes of all schemas and configs. Limited by `ottla.registry.bytes.max`.";
+        "Total size of the schemas and configs in the schema registry, in bytes. Limited by \
+         `ottla.registry.bytes.max`.";
     REGISTRY_SKIPPED Counter "ottla_registry_skipped_records_total" []
-        "Unreadable records skipped in the registry's topic. The first 100 are logged.";
+        "Records in the schema registry's topic that were skipped because they could not be read. The first 100 are \
+         logged.";
     REGISTRY_REFUSED Counter "ottla_registry_refused_records_total" []
         "Produced records rejected by schema validation. At most 100 per batch are counted.";
     REST_INSTANCES Gauge "ottla_rest_consumer_instances" [] "REST proxy consumer instances on this node.";
     REST_RECORDS Counter "ottla_rest_records_total" ["outcome"]
-        "Records handled by the REST proxy, by outcome: `produced`, `failed` (to produce) or `consumed`.";
+        "Records handled by the REST proxy, by outcome: `produced`, `consumed` or `failed` (could not be produced).";
 }
 
 /// `docs/reference/metrics.md`.

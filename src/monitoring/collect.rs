@@ -145,7 +145,10 @@ impl Collector {
         }
         let services = &self.services;
         if removed_incarnation(&services.metadata.image(), services.node) == Some(services.metadata.incarnation()) {
-            return Some("removed: this broker was drained and unregistered; stop it, or restart it to rejoin".into());
+            return Some(
+                "removed: this broker was drained and unregistered; shut it down, or restart it to rejoin the cluster"
+                    .into(),
+            );
         }
         let is_fenced = || services.metadata.image().brokers.by_id(services.node).is_none_or(|broker| broker.fenced);
         if services.config.load().has_role("broker") && is_fenced() {

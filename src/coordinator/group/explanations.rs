@@ -8,9 +8,9 @@ use ottla_base::phrases::{printable, time_span};
 
 const POLL_MORE_OFTEN: &str = "Call poll() more often: process fewer records per call (max.poll.records in Java), move \
                                slow work to another thread, or raise max.poll.interval.ms.";
-const POLL_OR_UNSUBSCRIBE: &str = "The broker cannot distinguish a poll timeout from unsubscribe(). Search the \
-                                   consumer's log for \"max.poll.interval.ms\". If you find it, process fewer records \
-                                   per poll() call or raise the setting.";
+const POLL_OR_UNSUBSCRIBE: &str = "The broker cannot distinguish a poll timeout from unsubscribe(). To confirm a \
+                                   timeout, search the consumer's log for \"max.poll.interval.ms\". To fix it, process \
+                                   fewer records per poll() call or raise that setting.";
 
 impl RebalanceTrigger {
     /// The cause as a word for programs and for the log.
@@ -93,27 +93,28 @@ impl RebalanceTrigger {
             _ if self.is_inferred() => POLL_OR_UNSUBSCRIBE,
             RebalanceCause::PollInterval => POLL_MORE_OFTEN,
             RebalanceCause::Left if self.is_unexplained() => {
-                "This happens when a consumer unsubscribes or exceeds max.poll.interval.ms. Check its log."
+                "A running consumer leaves its group when it unsubscribes or exceeds max.poll.interval.ms. Check the \
+                 consumer's log."
             }
             RebalanceCause::SessionExpired if self.may_fall_silent => {
-                "Its process was probably killed, frozen or disconnected from the broker. A librdkafka consumer also \
-                 stops sending heartbeats when it exceeds max.poll.interval.ms, and logs an error."
+                "The consumer was probably killed, frozen or disconnected from the broker. If it uses librdkafka, it \
+                 may instead have exceeded max.poll.interval.ms; its log then shows an error."
             }
             RebalanceCause::SessionExpired if self.is_static() => {
-                "A static member does not notify the broker when it closes or exceeds max.poll.interval.ms. If it was \
-                 only restarted, set a session timeout longer than the restart to avoid the rebalance."
+                "A static member does not notify the broker when it closes or exceeds max.poll.interval.ms. To avoid a \
+                 rebalance on each restart, set a session timeout that is longer than a restart takes."
             }
             RebalanceCause::SessionExpired => {
-                "Its process was probably killed, frozen or disconnected from the broker. Calling close() on a \
-                 consumer releases its partitions immediately."
+                "The consumer was probably killed, frozen or disconnected from the broker. Call close() on shutdown so \
+                 that its partitions are reassigned without waiting for the timeout."
             }
             RebalanceCause::SlowToRejoin | RebalanceCause::SlowToSync | RebalanceCause::SlowToRevoke => {
-                "A consumer takes part in a rebalance inside poll() and must finish within max.poll.interval.ms. Call \
-                 poll() more often, and keep rebalance listener callbacks short."
+                "A consumer can take part in a rebalance only while it calls poll(), and must finish rebalancing \
+                 within max.poll.interval.ms. Call poll() more often, and keep rebalance listener callbacks short."
             }
             RebalanceCause::StaticReplaced => {
-                "This is normal when a static member restarts. If two processes use the same group.instance.id, they \
-                 fence each other."
+                "A static member normally replaces its old instance when it restarts. If two processes use the same \
+                 group.instance.id, they fence each other."
             }
             _ => return None,
         })
@@ -127,13 +128,15 @@ impl RebalanceTrigger {
     fn evidence(&self) -> &'static str {
         match self.cause {
             RebalanceCause::SessionExpired if !self.lived_on => {
-                "it made no progress for that long, then stopped heartbeating, and its session expired"
+                "it made no progress for a full poll interval, then stopped sending heartbeats until its session \
+                 expired"
             }
             RebalanceCause::SessionExpired | RebalanceCause::StaticReplaced | RebalanceCause::Fenced => {
-                "it committed no new offsets for about that long, stopped heartbeating, and rejoined without a restart"
+                "it committed no new offsets for about one poll interval, stopped sending heartbeats, and later \
+                 rejoined without having restarted"
             }
-            RebalanceCause::StaticStayedAway => "it left while its process kept running, and did not rejoin in time",
-            _ => "it committed no new offsets for about that long, then left while its process kept running",
+            RebalanceCause::StaticStayedAway => "it left the group without shutting down, and did not rejoin in time",
+            _ => "it committed no new offsets for about one poll interval, then left the group without shutting down",
         }
     }
 

@@ -94,7 +94,7 @@ impl ControllerRequest for ManifestChange {
                 change_standing(image, after, standing)
             }
             ManifestChange::Standing { .. } => {
-                return Err(refused("another broker changed the bucket's ownership claim"));
+                return Err(refused("another broker changed the bucket's owner concurrently"));
             }
             ManifestChange::Adopt(bytes) => adopted(image, &bytes).map_err(refused)?,
         };
@@ -146,7 +146,9 @@ fn new_epochs(image: &ClusterImage) -> Vec<MetadataRecord> {
 
 fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, String> {
     if TierStanding::of(image) == TierStanding::Owner {
-        return Err("cannot adopt another manifest: the cluster already owns its bucket".into());
+        return Err(
+            "cannot load tiered storage metadata from the bucket: this cluster is already the bucket's owner".into()
+        );
     }
     let records = FieldReader::new(bytes).list(RECORD_BYTES_MIN, ClusterRecord::decode).map_err(|it| it.to_string())?;
     let is_allowed = |record: &ClusterRecord| match record.base() {
@@ -156,7 +158,11 @@ fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, Str
         Some(record) => matches!(record, MetadataRecord::Topic { .. } | MetadataRecord::Partition { .. }),
         None => matches!(record, ClusterRecord::TierIndex(_)),
     };
-    if records.iter().all(is_allowed) { Ok(records) } else { Err("the manifest contains an unexpected record".into()) }
+    if records.iter().all(is_allowed) {
+        Ok(records)
+    } else {
+        Err("the tiered storage metadata contains an unexpected record".into())
+    }
 }
 
 fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<ClusterRecord>, String> {
@@ -168,11 +174,11 @@ fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<Cluster
         || current.map(|it| it.place) != before.map(|it| it.place)
         || (!is_newest && (before.is_none() || !taken.is_empty()))
     {
-        return Err(format!("index {number} was modified concurrently"));
+        return Err(format!("tiered storage index {number} was modified concurrently"));
     }
     let place = after.map(|it| it.place).filter(|place| Some(*place) != before.map(|it| it.place));
     if written.iter().chain(place.iter().map(|it| &it.pack)).any(|id| state(id) != Some(PackState::Begun)) {
-        return Err(format!("an upload for index {number} was abandoned"));
+        return Err(format!("an upload for tiered storage index {number} was abandoned"));
     }
     let mut records = Vec::from_iter(place.map(|place| {
         let (job, bytes) = (image.orders.latest(), place.length);
@@ -218,7 +224,7 @@ fn changed_span(
     if let Some(added) = change.added.filter(|added| log.start < added.to && added.to <= log.end) {
         let is_taken = log.runs[..log.index_of(added.to)].iter().all(|run| taken.contains(&run.pack));
         if !is_taken || current.is_some() != change.had_span {
-            return Err("tiered offset ranges changed while they were being indexed".into());
+            return Err("a partition's data in tiered storage changed while it was being indexed".into());
         }
         span = Some(match span {
             Some(span) => span.joined(&added),

@@ -116,16 +116,16 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
             if !Failback::was_abandoned(image, topic) && own.stops.first().is_some_and(|stop| stop.epoch >= epoch) =>
         {
             return Err(invalid(format!(
-                "the latest cutover of {name} was to this cluster, so this cluster has the newer records. Run the \
-                 failback on the other cluster"
+                "topic {name} was most recently cut over to this cluster, so this cluster has the newer records. Run \
+                 the failback on the other cluster"
             )));
         }
         _ if topic.partitions.len() != taken.stops.len() => {
             let (here, there) = (topic.partitions.len(), taken.stops.len());
             return Err(invalid(format!(
-                "{name} has {here} partitions on this cluster, but had {there} on the source at cutover. Back up the \
-                 topic's records and delete the topic on this cluster so that --start copies it again, or skip the \
-                 topic with --exclude"
+                "{name} has {here} partitions on this cluster, but had {there} on the source at cutover. To copy the \
+                 topic again, back up its records, delete it on this cluster, and rerun --start. To skip the topic, \
+                 use --exclude"
             )));
         }
         _ => {}

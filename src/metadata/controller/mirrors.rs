@@ -151,7 +151,7 @@ impl MirrorRound<'_> {
                 self.name
             ))),
             Some(known) if known.cluster_id != cluster_id => Err(invalid(format!(
-                "the source is cluster {cluster_id}, but the mirror copies cluster {}",
+                "the specified source is cluster {cluster_id}, but the mirror copies from cluster {}",
                 known.cluster_id
             ))),
             _ => {
@@ -180,7 +180,7 @@ impl MirrorRound<'_> {
         force: bool,
     ) -> Result<MirrorOutcome, ApiError> {
         if matches!(state, MirrorState::Stopped | MirrorState::Failed) {
-            return Err(invalid(format!("cannot request state {}", state.word())));
+            return Err(invalid(format!("a mirror cannot be set to state {} directly", state.word())));
         }
         if topics.is_none() {
             self.redefine(|definition| (definition.state, definition.is_forced) = (state, force));
@@ -233,7 +233,8 @@ impl MirrorRound<'_> {
             if let Err(why) = (ChangeJobs { request, now_ms }).decide(self.round) {
                 tracing::error!(
                     topic = source.name, order = order.id, %why,
-                    "cannot apply an earlier erasure to the new copy of the topic; run the erasure again"
+                    "cannot repeat an earlier erasure on the newly mirrored topic, so erased records may reappear; run \
+                     the erasure again"
                 );
             }
         }

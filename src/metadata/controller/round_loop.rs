@@ -154,7 +154,7 @@ impl Controller {
             Proposed::Unknown(reason) => {
                 tracing::warn!(
                     reason,
-                    "could not confirm that a metadata change was committed, failing the affected requests with a \
+                    "could not confirm that a metadata change was committed, so the affected requests fail with a \
                      timeout"
                 );
                 Err(ApiError::new(ErrorCode::RequestTimedOut, "The request timed out."))
@@ -210,7 +210,11 @@ impl Claimant {
             ),
             Proposed::NotLeader => self.env.sleep(CLAIM_RETRY).await,
             Proposed::Unknown(reason) => {
-                tracing::warn!(epoch, reason, "could not confirm this node as active controller, retrying");
+                tracing::warn!(
+                    epoch,
+                    reason,
+                    "could not confirm that this node has become the active controller, retrying"
+                );
                 self.env.sleep(CLAIM_RETRY).await;
             }
         }

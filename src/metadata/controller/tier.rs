@@ -140,7 +140,7 @@ impl ControllerRequest for ChangeTier {
                 dead.map(|id| TierRecord::RemovePack { id }).chain(keys).collect()
             }
             TierChange::Owner { before, after } if image.tier.owner == before => claim(image, after),
-            TierChange::Owner { .. } => return Err(refused("another broker changed the bucket's ownership claim")),
+            TierChange::Owner { .. } => return Err(refused("another broker changed the bucket's owner concurrently")),
         };
         decide(round, |_| Some(records));
         Ok(Vec::new())

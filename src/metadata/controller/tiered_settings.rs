@@ -87,7 +87,7 @@ pub(super) fn check_default_policy(
     settings.extend(["local.retention.ms", "local.retention.bytes"].map(|key| (key.to_owned(), "-2".to_owned())));
     settings.extend(policy.map(|policy| (POLICY.to_owned(), policy.clone())));
     rules.check(ResourceKind::Topic, topic, &settings).map_err(|why| {
-        let advice = format!("Tiered topic {topic} inherits {DEFAULT_POLICY}: set {POLICY}=delete on the topic first.");
+        let advice = format!("Tiered topic {topic} inherits {DEFAULT_POLICY}. Set {POLICY}=delete on the topic first.");
         ApiError::new(why.code, format!("{} {advice}", why.message))
     })
 }

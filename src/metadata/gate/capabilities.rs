@@ -170,7 +170,10 @@ pub(crate) fn explain_missing(image: &ClusterImage, id: BrokerId, capability: Ca
         Some(_) => {
             format!("{topics} requires {setting}, which is not set on broker {id}. Set it and restart that broker.")
         }
-        None => format!("{topics} requires {setting}, but broker {id} reports no {OTTLA_VERSION}. Upgrade node {id}."),
+        None => format!(
+            "{topics} requires {setting}, but broker {id} is too old to support it (it reports no {OTTLA_VERSION}). \
+             Upgrade node {id}."
+        ),
     }
 }
 

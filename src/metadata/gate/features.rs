@@ -39,7 +39,8 @@ pub const TIERING: GatedFeature = GatedFeature {
     has_records: |image| image.tier.is_used(),
     ..row("tiered storage", LEVEL_0_1)
 };
-pub const TIER_INDEXES: GatedFeature = row("tier indexes or the erasure archive", LEVEL_TIER_INDEXES);
+pub const TIER_INDEXES: GatedFeature =
+    row("tiered storage indexes or the archive of completed erasure jobs", LEVEL_TIER_INDEXES);
 pub const ENCRYPTION: GatedFeature =
     GatedFeature { topic_keys: &[ENCRYPT], broker_keys: &[ENCRYPT], ..row("topic encryption", LEVEL_0_1) };
 pub const MIRRORING: GatedFeature =

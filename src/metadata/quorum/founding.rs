@@ -85,8 +85,8 @@ impl RaftNode {
         directory: KafkaUuid,
     ) {
         let advice = format!(
-            "set ottla.confirmed.directory.id (in a container: KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory}; without \
-             a volume, use the value any)"
+            "confirm the new one with ottla.confirmed.directory.id. In a container, set \
+             KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory} (or the value \"any\" if the container has no volume)"
         );
         let is_unknown = async || self.is_unknown_to(others, &advice, Some(self.env.now() + ABSENT_TIMEOUT)).await;
         match self.await_founding(&Vec::from_iter(others.values().cloned())).await {
@@ -256,16 +256,16 @@ impl RaftNode {
                     Ok(PeerResponse::KnowsSender(true)) => {
                         self.stop_with_error(format!(
                             "controller {node} has heard of this controller before, but the local metadata directory \
-                             is empty. Without its record of earlier votes, this node could vote twice in one \
-                             election. If the directory was lost, {advice} to rejoin the quorum"
+                             is empty. This node no longer knows how it voted, so it could vote twice in one election. \
+                             To rejoin the quorum after losing the directory, {advice}"
                         ));
                         return false;
                     }
                     Ok(PeerResponse::KnowsSender(false)) => drop(waiting.remove(&node)),
                     Ok(_) => tracing::warn!(controller = %node, "unexpected response from controller, retrying"),
                     Err(why) if !has_said => {
-                        tracing::info!(controller = %node, why, "waiting for all controllers because the \
-                            metadata directory was not formatted manually");
+                        tracing::info!(controller = %node, why, "waiting for all controllers to confirm that this node \
+                            is new, because its metadata directory was formatted automatically");
                     }
                     Err(_) => {}
                 }

@@ -28,7 +28,8 @@ const STRANGERS_MAX: usize = 64;
 /// How long a node without a quorum still answers the others, which may have to end because of it.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
-const REJOIN: &str = "run `ottla recover --rejoin`, which sets this node's metadata aside and keeps its partitions";
+const REJOIN: &str = "run `ottla recover --rejoin` on this node. That command sets the node's metadata aside and keeps \
+                      its partition data";
 
 /// What this node knows of its own history and of the other nodes'.
 pub struct HistoryGuard {
@@ -116,7 +117,7 @@ impl HistoryGuard {
     pub async fn note_pulled(&self, history: Option<History>) -> io::Result<()> {
         let own = self.provenance();
         if own.conflicts_with(&Provenance { history: history.clone(), has_log: true, ..Provenance::default() }) {
-            return Err(io::Error::other("the fetched metadata belongs to a different metadata history"));
+            return Err(io::Error::other("the fetched metadata has diverged from this node's metadata"));
         }
         if history.is_none() || own.has_log || self.row.lock().history == history {
             return Ok(());
@@ -156,7 +157,7 @@ impl HistoryGuard {
         if let Some(exclusion) = meeting.exclusion() {
             let why = explain(exclusion, other.node);
             if let Err(error) = self.write(|row| row.exclusion = Some(why.clone())).await {
-                tracing::error!(%error, "cannot persist this node's exclusion from the quorum");
+                tracing::error!(%error, "cannot record on disk that this node is excluded from the quorum");
             }
             self.end_reason.send_replace(Some(why));
         } else if other.node != self.node && meeting.costs_a_voter() {
@@ -173,7 +174,8 @@ impl HistoryGuard {
                 node = meeting.other.node,
                 %theirs,
                 own = %meeting.own,
-                "another node has a different metadata history (its metadata log has diverged), rejecting its messages"
+                "another node has a different metadata history (the two metadata logs have diverged), so its messages \
+                 are rejected"
             );
         }
     }
@@ -183,9 +185,10 @@ impl HistoryGuard {
         let mut lost = self.lost_voters.lock();
         if lost.insert(node) && lost.len() * 2 >= voters {
             let why = format!(
-                "controllers {lost:?} have a different metadata history, so this node's history has no quorum. To keep \
-                 this node's history, stop the other controllers and run `ottla recover` on a controller that has the \
-                 same history. To discard this node's history, {REJOIN}"
+                "controllers {lost:?} have a different metadata history: their metadata has diverged from this node's. \
+                 The remaining controllers are too few for a quorum. To keep this node's metadata, stop the other \
+                 controllers and run `ottla recover` on a controller that shares it. To discard this node's metadata, \
+                 {REJOIN}"
             );
             let (env, lost, end_reason) = (self.env.clone(), self.lost_voters.clone(), self.end_reason.clone());
             self.env.spawn(async move {
@@ -215,8 +218,8 @@ fn explain(exclusion: Exclusion, node: i32) -> String {
         ),
         Exclusion::FoundedInError => format!(
             "controller {node} has a different metadata history: it has the older metadata. While that controller was \
-             unavailable, this node and others formed a new quorum with an empty log. To return to the older metadata, \
-             {REJOIN}. To keep the newer metadata, run `ottla recover` on this node"
+             unavailable, this node and others started over with empty metadata. To keep the newer metadata, run \
+             `ottla recover` on this node. To return to the older metadata, {REJOIN}"
         ),
     }
 }

@@ -129,7 +129,7 @@ impl Sender {
         let is_empty = request.last_log_id.is_none_or(|last| last.index == 0);
         if is_empty && (self.is_founded() || *self.founding.lock() == Founding::TooFew) {
             return Err(format!(
-                "{} will not elect a candidate with an empty log: the cluster may already have metadata",
+                "{} will not vote for a candidate with an empty log: the cluster may already have metadata",
                 self.me
             ));
         }

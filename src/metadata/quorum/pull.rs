@@ -176,7 +176,9 @@ impl Puller {
                 for round in rounds {
                     let Proposal { stamp, records, .. } = Proposal::decode(&round)?;
                     if stamp != image.index {
-                        return Err(io::Error::other("fetched metadata does not follow the previous batch"));
+                        return Err(io::Error::other(
+                            "the fetched metadata does not start where the previous batch ended",
+                        ));
                     }
                     image = Arc::new(ottla_image::replay_records((*image).clone(), &records)?);
                 }
@@ -229,6 +231,6 @@ mod tests {
         puller.take(asked, response()).await.unwrap();
         assert_eq!(puller.sender.published.image().index, applied);
         let refused = puller.take(applied, response()).await.unwrap_err();
-        assert_eq!(refused.to_string(), "fetched metadata does not follow the previous batch");
+        assert_eq!(refused.to_string(), "the fetched metadata does not start where the previous batch ended");
     }
 }

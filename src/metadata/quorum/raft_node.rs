@@ -221,9 +221,7 @@ impl RaftNode {
                 Proposed::Applied { next }
             }
             RoundOutcome::Stale => Proposed::Stale,
-            RoundOutcome::NotARound => {
-                Proposed::Unknown("a metadata batch was applied as a different entry type".into())
-            }
+            RoundOutcome::NotARound => Proposed::Unknown("unexpected result from applying a metadata batch".into()),
         }
     }
 

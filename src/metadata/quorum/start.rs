@@ -38,7 +38,7 @@ use ottla_image::history::History;
 use ottla_peer::{Address, Connector};
 
 /// How an operator confirms the empty directory of a static voter.
-const FORMAT_ADVICE: &str = "clear it and run `ottla storage format`";
+const FORMAT_ADVICE: &str = "clear the directory and run `ottla storage format`";
 
 /// The settings and the store of a quorum node.
 pub struct QuorumOptions {
@@ -217,8 +217,9 @@ impl RaftNode {
         let was = self.voters().contains_key(&VoterId { directory: 0, ..self.sender.me });
         if was && self.image().features.level(KRAFT_VERSION) < 1 {
             tracing::warn!(
-                "controller.quorum.voters is not set, but the quorum is static: this controller will not vote until \
-                 the setting is restored or kraft.version is raised to 1 (kafka-features upgrade)"
+                "controller.quorum.voters is not set, but the quorum is static, so this controller will not vote. \
+                 Restore the setting, or make the quorum dynamic by raising kraft.version to 1 with `kafka-features \
+                 upgrade`"
             );
         }
         was
@@ -235,7 +236,7 @@ impl RaftNode {
             InitialVoters::Named { .. } | InitialVoters::Dynamic { .. } => return Ok(()),
             InitialVoters::OnlyThisNode if voters.contains(&me) => return Ok(()),
             InitialVoters::OnlyThisNode => format!(
-                "its voters are [{}], but this node is {me}; to run this node without the rest of its cluster, run \
+                "its voters are [{}], but this node is {me}. To run this node without the rest of its cluster, run \
                  `ottla recover --alone`",
                 named(&voters)
             ),

@@ -71,7 +71,7 @@ pub struct EncodedRound(pub Vec<u8>);
 
 impl fmt::Debug for EncodedRound {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "round of {} bytes", self.0.len())
+        write!(f, "metadata batch of {} bytes", self.0.len())
     }
 }
 

@@ -210,7 +210,7 @@ impl RaftNode {
             if self.env.now() >= deadline || !self.leads() {
                 let stranger = ChangeMembers::RemoveNodes(BTreeSet::from([id]));
                 if let Err(error) = self.raft.change_membership(stranger, false).await {
-                    tracing::info!(%error, voter = %id, "cannot remove a node that did not become a voter");
+                    tracing::info!(%error, voter = %id, "cannot clean up after a failed attempt to add a voter");
                 }
                 return Err(timed_out(format!("{id} is lagging behind or not responding.")));
             }

@@ -35,7 +35,10 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
     named(&stuck, describe).into_iter().for_each(|line| add(&Condition::RECORDS_UNREADABLE, line));
     named(&repairing, describe).into_iter().for_each(|line| add(&Condition::REPLICA_DAMAGED, line));
     if damaged_files > 0 && stuck.is_empty() && repairing.is_empty() {
-        add(&Condition::REPLICA_DAMAGED, format!("{} to check and replace", counted(damaged_files, "data file")));
+        add(
+            &Condition::REPLICA_DAMAGED,
+            format!("{} must be checked and replaced", counted(damaged_files, "data file")),
+        );
     }
     for (path, why) in damaged_indexes {
         add(&Condition::INDEX_DAMAGED, format!("{}: {why}", path.display()));
@@ -56,7 +59,7 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
 pub(super) fn objection(services: &Services) -> Option<String> {
     let is_needed = DiskCare(&services.partitions).is_repair_source(&services.env);
     is_needed.then(|| {
-        "another broker is repairing a replica with data from this node; this node may have the last good copy".into()
+        "another broker is repairing a replica with data from this node, which may have the last good copy".into()
     })
 }
 

@@ -86,9 +86,13 @@ impl QuorumView {
         if me.directory.is_some() && self.own_voter(me).is_none() {
             let details = match self.state.voters.iter().find(|voter| voter.id == me.node) {
                 Some(old) => {
-                    format!("{} refers to its previous disk; remove that voter, then add this controller", named(old))
+                    format!(
+                        "{} is this controller's entry from before its disk was replaced. Remove that voter, then add \
+                         this controller again",
+                        named(old)
+                    )
                 }
-                None => "it cannot vote until it is added as a voter".to_owned(),
+                None => "add it to the quorum so that it can vote".to_owned(),
             };
             found.push(HealthFinding { condition: &Condition::OBSERVER, details });
         }

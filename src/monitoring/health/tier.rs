@@ -76,20 +76,21 @@ fn late_ms(interval_ms: i64, intervals: i64) -> i64 {
 fn other_owner(image: &ClusterImage, generation: i64) -> String {
     match TierStanding::of(image) {
         TierStanding::Recovered(_) | TierStanding::Rebuilding(_) => {
-            "the manifest (the list of tiered data) is being read from the bucket; tiered topics reject writes until \
-             that completes"
+            "the manifest (the list of tiered data) is being read from the bucket; tiered topics reject writes in the \
+             meantime"
                 .into()
         }
         TierStanding::Adopted(_) => {
-            "this cluster was restored and is checking whether the previous owner is running".into()
+            "this cluster was restored and is checking whether the original cluster is still using the bucket".into()
         }
         _ if image.tier.owner.generation == 0 => format!(
-            "the owner has generation {generation}; to recover its data, run `ottla restore-cluster` on empty \
-             directories; to continue without that data, set ottla.tier.take.over={generation}"
+            "the bucket holds data from an earlier cluster (generation {generation}). To recover that data, run `ottla \
+             restore-cluster` on empty data directories. To continue without it, set \
+             ottla.tier.take.over={generation}"
         ),
         _ => {
             format!(
-                "the owner has generation {generation}; if it is permanently lost, set \
+                "if the cluster that owns the bucket (generation {generation}) is permanently lost, set \
                  ottla.tier.take.over={generation}"
             )
         }

@@ -103,7 +103,8 @@ impl ConsumerGroup {
         }
         for partition in progress.iter().flat_map(MemberProgress::held) {
             if let Some(other) = self.own.owners.insert(*partition, member_id.clone()) {
-                tracing::debug!(?partition, %member_id, %other, "a partition has two owners in the journal");
+                tracing::debug!(?partition, %member_id, %other, "the stored group state assigns a partition to two \
+                    members");
             }
         }
         self.put_progress(member_id, progress);

@@ -120,21 +120,21 @@ fn obstacle(
         Hindrance::Capability(id, capability) => ("capability", explain_missing(image, id, capability)),
         Hindrance::Racks => (
             "racks",
-            "The replicas would be spread over fewer racks, or less evenly. Add a broker to this rack or to a new \
-             rack, or reassign the partitions manually."
+            "Moving the replicas would spread them over fewer racks, or less evenly across racks. Add a broker to the \
+             same rack or to a new rack. Alternatively, reassign the partitions manually."
                 .to_owned(),
         ),
         Hindrance::Room => (
             "room",
             format!(
-                "No eligible broker would stay below {percent}% disk usage. Add a broker or disk space, reduce \
-                 retention, or raise ottla.balance.disk.percent.max."
+                "No eligible broker can take the replicas and stay below {percent}% disk usage. Add a broker or disk \
+                 space, reduce retention, or raise ottla.balance.disk.percent.max."
             ),
         ),
         Hindrance::Offline => (
             "offline",
-            "There is no leader to copy from. Start a broker that has the records, or accept data loss and run an \
-             unclean leader election."
+            "There is no leader to copy from. Start a broker that has the records. If you can accept data loss, run an \
+             unclean leader election instead."
                 .to_owned(),
         ),
         Hindrance::Reassigning => ("reassigning", "A manual reassignment must complete first.".to_owned()),

@@ -124,6 +124,6 @@ impl BalancerSight {
             goals.balance && !is_requested && steady < SETTLING && !sabotage::on(sabotage::MovedDuringRestart);
         restart
             .or_else(|| silent.map(|id| format!("broker {id} has not reported its disk usage yet")))
-            .or_else(|| settles.then(|| "a broker just joined or left, and others may follow".to_owned()))
+            .or_else(|| settles.then(|| "a broker just joined or left; waiting in case more brokers do".to_owned()))
     }
 }
