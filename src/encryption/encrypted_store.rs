@@ -40,7 +40,8 @@ impl EncryptedStore {
             ring.prepare(&[(METADATA, 0)]).map_err(io::Error::other)?;
         }
         let key = ring.writing_key(METADATA, 0);
-        let key = key.ok_or_else(|| io::Error::other("it is encrypted, but the key ring has no key for it"))?;
+        let key =
+            key.ok_or_else(|| io::Error::other("the metadata is encrypted, but its key is not in the key ring"))?;
         let store = EncryptedStore { inner, ring: ring.clone(), key };
         if mark.is_none() {
             let rows =
@@ -100,9 +101,9 @@ fn decrypted_rows(ring: &KeyRing, rows: PlainRows) -> io::Result<PlainRows> {
 fn decrypted(ring: &KeyRing, row: &[u8], stored: &[u8]) -> io::Result<Vec<u8>> {
     let key = key_id_of(stored).ok_or(KeyError::Changed).and_then(|id| ring.key(id));
     key.and_then(|key| key.decrypt(row, stored))
-        .map_err(|error| io::Error::other(format!("cannot read metadata row {}: {error}", row.escape_ascii())))
+        .map_err(|error| io::Error::other(format!("cannot read metadata entry {}: {error}", row.escape_ascii())))
 }
 
 fn no_ring() -> io::Error {
-    io::Error::other("it is encrypted and requires ottla.encryption.root.key and this node's key ring")
+    io::Error::other("the metadata is encrypted and requires ottla.encryption.root.key and this node's key ring")
 }

@@ -27,7 +27,7 @@ impl fmt::Display for KeyError {
                 "it requires the root key with fingerprint {needed}, but ottla.encryption.root.key provides {}",
                 given.join(", ")
             ),
-            KeyError::Changed => f.write_str("it was modified after it was encrypted"),
+            KeyError::Changed => f.write_str("the data was modified after it was encrypted"),
             KeyError::Unusable(why) => f.write_str(why),
         }
     }

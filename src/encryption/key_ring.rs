@@ -213,7 +213,7 @@ impl RingContents {
     }
 
     fn decode(root: &RootKeys, stored: &[u8]) -> Result<RingContents, KeyError> {
-        let other = || KeyError::Unusable("it is not a key ring, or was written by a newer version".into());
+        let other = || KeyError::Unusable("it is not a key ring, or a newer version of Ottla wrote it".into());
         let (ring, serial) = id_and_serial(stored).ok_or_else(other)?;
         let (head, wrapped) = stored.split_at(HEAD_BYTES);
         let entries = root.decrypt(head, wrapped)?;

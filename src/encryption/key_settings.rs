@@ -95,7 +95,7 @@ impl KeySettings {
         let ring = KeyRing::open(root, RingPlace::File { path: path.to_owned(), directories: directories.to_vec() })?;
         for (directory, RingNote { ring: id, serial, .. }) in notes {
             let found = match ring.as_ref().map(KeyRing::note) {
-                None => "is missing. Backups do not include it".to_owned(),
+                None => "is missing. Backups do not include the key ring".to_owned(),
                 Some(held) if held.ring != *id => format!("is a different key ring ({})", held.ring),
                 Some(held) if held.serial >= *serial || self.accepts_older_ring => continue,
                 Some(held) => format!(

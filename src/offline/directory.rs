@@ -95,9 +95,9 @@ impl Names {
             return None;
         }
         Some(match self.0.topics.was_deleted(id.topic) {
-            true => "its topic was deleted: the log will be deleted at the next startup",
+            true => "the topic was deleted, so this log will be removed at the next startup",
             false => {
-                "its topic is not in the cluster metadata: the broker keeps the log and serves it if the topic \
+                "the topic is not in the cluster metadata. The broker keeps this log and will serve it if the topic \
                  reappears"
             }
         })

@@ -90,7 +90,7 @@ impl LogCheck<'_> {
                     let (epochs, chunks, aborted) = (Epochs::default(), Vec::new(), BTreeMap::new());
                     logs.insert(number, DescribedLog { number, state, name, epochs, chunks, aborted, compacted });
                 }
-                (number, _) => broken.push(format!("the state row of log {number:?} is malformed")),
+                (number, _) => broken.push(format!("the index entry for the state of log {number:?} is malformed")),
             }
             true
         })?;
@@ -99,7 +99,7 @@ impl LogCheck<'_> {
             match (log, Epochs::decode(row.value)) {
                 (Some(log), Some(epochs)) => log.epochs = epochs,
                 (None, Some(_)) => {}
-                (_, None) => broken.push(format!("the epochs row {:?} is malformed", row.key)),
+                (_, None) => broken.push(format!("the leader epoch index entry {:?} is malformed", row.key)),
             }
             true
         })?;
@@ -110,7 +110,7 @@ impl LogCheck<'_> {
                     log.chunks.push(chunk);
                 }
                 (None, Some(_)) => {}
-                _ => broken.push(format!("the chunk row {:?} is malformed", row.key)),
+                _ => broken.push(format!("the chunk (log segment) index entry {:?} is malformed", row.key)),
             }
             true
         })?;
@@ -120,7 +120,7 @@ impl LogCheck<'_> {
             match (log, aborted) {
                 (Some(log), Some(aborted)) => drop(log.aborted.insert(aborted.last_offset, aborted)),
                 (None, Some(_)) => {}
-                (_, None) => broken.push(format!("the aborted transaction row {:?} is malformed", row.key)),
+                (_, None) => broken.push(format!("the aborted transaction index entry {:?} is malformed", row.key)),
             }
             true
         })?;
@@ -129,7 +129,7 @@ impl LogCheck<'_> {
             match (log, state::decode_cleaned(row.value)) {
                 (Some(log), Some(_)) => log.compacted = true,
                 (None, Some(_)) => {}
-                (_, None) => broken.push(format!("the compaction progress row {:?} is malformed", row.key)),
+                (_, None) => broken.push(format!("the index entry {:?} for compaction progress is malformed", row.key)),
             }
             true
         })?;
@@ -138,7 +138,7 @@ impl LogCheck<'_> {
         if let (Some(next), Some((last, _))) = (next, logs.last_key_value())
             && *last >= next
         {
-            broken.push(format!("log {last} exists, but the next log number to be assigned is {next}"));
+            broken.push(format!("log {last} exists, but the index lists all log numbers from {next} onward as unused"));
         }
         for what in broken {
             self.damage(what);
@@ -150,20 +150,20 @@ impl LogCheck<'_> {
     fn other_rows(&self, broken: &mut Vec<String>) -> Result<(), StorageFailure> {
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Role), &mut |row| {
             if LogRole::decode(row.value).is_none() {
-                broken.push(format!("the role row {:?} is malformed", row.key));
+                broken.push(format!("the index entry {:?} for a log's role is malformed", row.key));
             }
             true
         })?;
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Rewritten), &mut |row| {
             if RewriteProgress::decode(row.value).is_none() {
-                broken.push(format!("the rewrite progress row {:?} is malformed", row.key));
+                broken.push(format!("the index entry {:?} for the progress of a log rewrite is malformed", row.key));
             }
             true
         })?;
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Producer), &mut |row| {
             let id = Producers::default().decode_one(row.value);
             if id.ok() != keys::number_of(row.key) {
-                broken.push(format!("the producer row {:?} is malformed", row.key));
+                broken.push(format!("the index entry {:?} for producer state is malformed", row.key));
             }
             true
         })
@@ -179,7 +179,10 @@ impl LogCheck<'_> {
                 {
                     next = Some(u32::from_be_bytes(number));
                 }
-                _ => broken.push(format!("the format row is malformed or has an unsupported version: {:?}", row.value)),
+                _ => broken.push(format!(
+                    "the storage format version in the index is malformed or unsupported: {:?}",
+                    row.value
+                )),
             }
             true
         })?;
@@ -199,7 +202,10 @@ impl LogCheck<'_> {
                 pair[0].next_offset != pair[1].base_offset
             };
             if gap {
-                let what = format!("chunks {}.. and {}.. are not contiguous", pair[0].base_offset, pair[1].base_offset);
+                let what = format!(
+                    "the chunks (log segments) at offsets {} and {} are not contiguous",
+                    pair[0].base_offset, pair[1].base_offset
+                );
                 self.of_log(log, None, what);
             }
         }
@@ -208,12 +214,12 @@ impl LogCheck<'_> {
             self.of_log(
                 log,
                 None,
-                format!("its chunks total {bytes} bytes, but its state row records {}", state.bytes),
+                format!("the log's chunks (segments) total {bytes} bytes, but its recorded size is {}", state.bytes),
             );
         }
         if state.open.next_offset != state.log_end {
             let what = format!(
-                "the open chunk ends at offset {}, but the log ends at {}",
+                "the active chunk (log segment) ends at offset {}, but the log ends at {}",
                 state.open.next_offset, state.log_end
             );
             self.of_log(log, None, what);
@@ -232,12 +238,14 @@ impl LogCheck<'_> {
         let (rows, read_bytes) = (&self.rows, self.read_bytes);
         frozen.scan(Family::Batches, range, &mut |row| {
             let Some(base) = keys::base_of_batch(log.number, row.key) else {
-                found
-                    .push(Finding::damage(rows, None, "a batch row has a malformed key").of_partition(&log.name, None));
+                found.push(
+                    Finding::damage(rows, None, "a batch's index entry has a malformed key")
+                        .of_partition(&log.name, None),
+                );
                 return true;
             };
             let Some(batch) = row.batch() else {
-                let finding = Finding::damage(rows, None, "malformed batch row");
+                let finding = Finding::damage(rows, None, "a batch has a malformed index entry");
                 found.push(finding.of_partition(&log.name, Some((base, base))));
                 return true;
             };
@@ -280,7 +288,7 @@ impl LogCheck<'_> {
         // A log whose records are all deleted has no batch; after a damaged one nothing is known.
         if found.is_empty() && reached < state.log_end && !log.compacted {
             let missing = (reached.max(state.log_start), state.log_end - 1);
-            let finding = Finding::damage(rows, None, "no batch contains these offsets");
+            let finding = Finding::damage(rows, None, "the batches at the end of the log are missing");
             found.push(finding.of_partition(&log.name, Some(missing)));
         }
         self.findings.extend(found.into_iter().chain(opener.note(rows, &log.name)));
@@ -312,7 +320,7 @@ fn miscounted(rows: &Path, log: &DescribedLog, chunks: &[&Chunk], found: &[u64])
     let is_wrong =
         |(chunk, bytes): &(&&Chunk, &u64)| chunk.base_offset >= log.state.log_start && chunk.bytes != **bytes;
     let (chunk, bytes) = chunks.iter().zip(found).find(is_wrong)?;
-    let what = format!("a chunk's batches total {bytes} bytes, but its row records {}", chunk.bytes);
+    let what = format!("the batches in a chunk (log segment) total {bytes} bytes, but the index says {}", chunk.bytes);
     Some(Finding::damage(rows, None, what).of_partition(&log.name, Some((chunk.base_offset, chunk.next_offset - 1))))
 }
 
@@ -329,7 +337,7 @@ impl BatchOpener<'_> {
     /// Reads a batch and checks that it is one, and the one its row names. Returns its header as it is stored.
     fn sound(&mut self, frozen: &Frozen, batch: Batch<'_>, base: Offset) -> Result<BatchHeader, String> {
         if !frozen.is_within_a_group(batch) {
-            return Err("the batch's index entry points outside any complete write group".into());
+            return Err("the batch's index entry points to data that is damaged or was not completely written".into());
         }
         let stored = frozen.read(batch)?;
         if !envelope::is_envelope(&stored) {
@@ -415,8 +423,10 @@ fn out_of_place(log: &DescribedLog, header: &BatchHeader, next: Option<Offset>) 
     let live = header.next_offset() > state.log_start;
     let at = base.max(state.log_start);
     if let Some(epoch) = log.epochs.epoch_of(at).filter(|&epoch| live && epoch != header.leader_epoch) {
-        wrong
-            .push(format!("the batch has leader epoch {}, but the epoch history records {epoch}", header.leader_epoch));
+        wrong.push(format!(
+            "the batch has leader epoch {}, but the leader epoch index has {epoch} for this offset",
+            header.leader_epoch
+        ));
     }
     wrong
 }
@@ -430,7 +440,7 @@ fn missing_row(log: &DescribedLog, aborted: &AbortedTransaction) -> Option<Strin
     let missing = !log.aborted.get(&aborted.last_offset).is_some_and(is_known);
     missing.then(|| {
         format!(
-            "the marker aborts a transaction that started at offset {first}, but the transaction is missing from the \
+            "the transaction that started at offset {first} has an abort marker, but is missing from the \
              aborted transaction index"
         )
     })

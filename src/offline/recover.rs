@@ -85,8 +85,8 @@ impl Rescue {
         };
         if stored.image.cluster_id.is_none() && request.kind != RescueKind::Rejoin {
             return Err(
-                "log.dirs: none of the directories contains a metadata log: this node has never been a voter, \
-                 or its disk was replaced. Recover a controller that has a metadata log"
+                "log.dirs: none of the directories contains a metadata log. Either this node has never been a voter, \
+                 or its disk was replaced. Run the command on a controller that has a metadata log"
                     .into(),
             );
         }
@@ -110,7 +110,7 @@ impl Rescue {
             lines.push(format!(
                 "Node {node} will set its metadata aside and fetch the metadata from the other controllers."
             ));
-            lines.push("Kept: its partitions. Topics unknown to the other controllers remain on disk.".into());
+            lines.push("Kept: this node's partitions. Topics unknown to the other controllers remain on disk.".into());
             lines
                 .push("May be lost: records that exist only on this node, in partitions led by another broker.".into());
             return lines.join("\n");
@@ -129,10 +129,13 @@ impl Rescue {
         lines.push(format!("  {} topics, their settings, {acls} ACLs, {users} SCRAM credentials", image.topics.len()));
         lines.push(format!("  {} partitions that are in sync on this node, with all their records", in_sync.len()));
         lines.push("May be lost:".into());
-        lines.push("  all changes and records newer than this node's metadata, even if other brokers have them".into());
+        lines.push(
+            "  all metadata changes and records that are newer than this node's metadata, even those on other brokers"
+                .into(),
+        );
         if !behind.is_empty() {
             let fate = match is_alone {
-                true => "these partitions will be served as they are",
+                true => "these partitions will be served without those records",
                 false => "these partitions will wait for an in-sync broker or an unclean leader election",
             };
             lines.push(format!(
@@ -142,8 +145,11 @@ impl Rescue {
             lines.push(format!("    {}", named(image, &behind)));
         }
         if !missing.is_empty() {
-            let fate =
-                if is_alone { "they will stay offline" } else { "they will wait for the brokers that host them" };
+            let fate = if is_alone {
+                "these partitions will stay offline"
+            } else {
+                "these partitions will wait for their brokers"
+            };
             lines.push(format!("  {} partitions with no replica on this node; {fate}:", missing.len()));
             lines.push(format!("    {}", named(image, &missing)));
         }
@@ -219,7 +225,7 @@ impl Rescue {
 
     fn next_steps(&self) -> String {
         let joins = match self.request.static_voters.is_empty() {
-            true => "A controller becomes a voter after `kafka-metadata-quorum add-controller`, or through auto-join.",
+            true => "A controller becomes a voter through `kafka-metadata-quorum add-controller` or auto-join.",
             false => "A controller listed in controller.quorum.voters becomes a voter automatically.",
         };
         match self.request.kind {
@@ -227,9 +233,9 @@ impl Rescue {
             RescueKind::Rejoin if self.request.is_controller => format!("Done. Start this node. {joins}"),
             RescueKind::Rejoin => "Done. Start this node.".into(),
             RescueKind::OnlyVoter => format!(
-                "Done. Start this node with the same configuration. Format and start the nodes that have new disks; on \
-                 controllers that still have their old disks, run `ottla recover --rejoin` first. {joins} Producers \
-                 with acks=all and consumer groups are blocked until min.insync.replicas brokers are back."
+                "Done. Start this node with the same configuration. Format and start the nodes that have new disks. On \
+                 controllers that still have their old disks, run `ottla recover --rejoin` before starting them. \
+                 {joins} Consumer groups and acks=all producers are blocked until min.insync.replicas brokers are back."
             ),
         }
     }

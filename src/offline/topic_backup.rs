@@ -156,7 +156,9 @@ pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -
         return Ok(());
     }
     if job.keys == 0 {
-        return Err(format!("job {id} erased records from {topic}, but its keys are missing from {JOB_ARCHIVE_TOPIC}"));
+        return Err(format!(
+            "job {id} erased records from {topic}, but the list of erased keys is missing from {JOB_ARCHIVE_TOPIC}"
+        ));
     }
     let mut job = job.clone();
     if !is_same {
@@ -165,8 +167,8 @@ pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -
     }
     let hidden = |_| {
         format!(
-            "job {id} erased records from {topic}; excluding them from the restore requires Delete permission \
-            on {topic}"
+            "job {id} erased records from {topic}. To exclude those records from the restore, you need Delete \
+             permission on {topic}"
         )
     };
     backup.erase(&ErasureClaim::new(cluster_id, &job).map_err(hidden)?);
@@ -374,7 +376,7 @@ impl LogCopy {
     fn batch(&self, row: &Row<'_>) -> Result<(BatchHeader, Bytes), String> {
         let CopiedDir { path, frozen, ring, .. } = &*self.directory;
         let found = keys::base_of_batch(self.number, row.key).zip(row.batch());
-        let (base, place) = found.ok_or_else(|| self.directory.damaged("malformed batch row"))?;
+        let (base, place) = found.ok_or_else(|| self.directory.damaged("a batch has a malformed index entry"))?;
         let damaged = |why| self.directory.damaged(&format!("batch at offset {base}: {why}"));
         let stored = frozen.read(place).map_err(damaged)?;
         if let Some(Err(why)) = ring.as_ref().zip(envelope::key_id(&stored)).map(|(ring, id)| ring.key(id)) {

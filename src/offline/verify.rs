@@ -134,8 +134,7 @@ fn check_records(path: &Path, (names, ring): (&Names, Option<&KeyRing>), report:
 fn check_text(file: &Path, identity: &Identity) -> Option<String> {
     let text = std::fs::read_to_string(file).unwrap_or_default();
     // Kafka's own tool begins with an empty comment and the date.
-    (text != identity.text() && !text.starts_with("#\n#"))
-        .then(|| "the contents differ from what Ottla writes".to_owned())
+    (text != identity.text() && !text.starts_with("#\n#")).then(|| "the file is damaged or was edited".to_owned())
 }
 
 /// What the metadata says against the identity of a directory; `is_home`: it holds the metadata. The metadata need not

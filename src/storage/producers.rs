@@ -433,7 +433,7 @@ fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
     producer.txn_first_offset = (first_offset >= 0).then_some(first_offset);
     let count = row.try_get_u8().map_err(cut)?;
     if usize::from(count) > BATCHES_KEPT {
-        return Err(format!("{count} batches in one entry"));
+        return Err(format!("the entry has too many batches ({count})"));
     }
     for _ in 0..count {
         producer.batches.push_back(PastBatch {

@@ -242,7 +242,10 @@ fn checked(
     let found = found.filter(|(_, runs)| runs.last().is_some_and(|last| last.to > query.offset));
     let has_offset = found.as_ref().is_some_and(|(_, runs)| runs[0].from <= query.offset);
     if query.since_ms == WallMillis::MIN && !has_offset {
-        let why = format!("offset {} is not in any tier index; `ottla tier rebuild` may find it", query.offset);
+        let why = format!(
+            "offset {} is not in any tier index. Run `ottla tier rebuild` to search the bucket for it",
+            query.offset
+        );
         return Err(TierError::Unreadable(why));
     }
     Ok(found)

@@ -251,7 +251,7 @@ impl RunOpener {
         let plain = self.open(HEAD, stored, self.run.head_checksum)?;
         let fields = &mut FieldReader::new(&plain);
         if fields.u8()? != HEAD_VERSION {
-            return Err(self.unreadable("its header was written by a newer version"));
+            return Err(self.unreadable("the header was written by a newer version"));
         }
         let mut next = self.run.head_length;
         let mut blocks = fields.list(24, |fields| {
@@ -269,7 +269,7 @@ impl RunOpener {
         blocks.last_mut().into_iter().for_each(|last| last.to = self.run.to);
         match is_whole && blocks.is_sorted_by(|earlier, later| earlier.to < later.to) {
             true => Ok(RunHead { blocks, aborted }),
-            false => Err(self.unreadable("its header does not match the manifest")),
+            false => Err(self.unreadable("the header does not match the tier manifest")),
         }
     }
 

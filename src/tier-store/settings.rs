@@ -86,7 +86,7 @@ impl BucketPlace {
         let (scheme, rest) = settings.ottla_tier_url.trim_end_matches('/').split_once("://").ok_or_else(wrong)?;
         let later = ottla_config::later_settings(config);
         if scheme != "s3" && (later.ottla_tier_sse.is_some() || !later.ottla_tier_sse_kms_key_id.is_empty()) {
-            return Err("ottla.tier.sse and ottla.tier.sse.kms.key.id require an ottla.tier.url with s3://".into());
+            return Err("ottla.tier.sse and ottla.tier.sse.kms.key.id require an s3:// URL in ottla.tier.url".into());
         }
         let cloud = match scheme {
             "file" if rest.starts_with('/') => return Ok(Some(BucketPlace::Folder(rest.into()))),

@@ -124,7 +124,11 @@ fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &
     };
     for (id, range) in missing.iter().take(NAMED_MAX) {
         let (partition, offsets) = (name(id), format!("{range:?}"));
-        tracing::error!(partition, offsets, "no object in the bucket contains these offsets; fetching them will fail");
+        tracing::error!(
+            partition,
+            offsets,
+            "a range of offsets is missing from the bucket, fetch requests for that range will fail"
+        );
     }
     let logs = sources.own.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered);
     let deleted = logs.filter_map(|((_, id), log)| Some((id, log.start..wanted.start_of(id)?)));
@@ -133,8 +137,9 @@ fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &
         tracing::warn!(
             partition,
             offsets,
-            "these offsets were deleted after the backup and remain deleted. Use `ottla restore-topic --as` to restore \
-             them from the backup, or `ottla restore-cluster --restore-point` if they are still in the bucket"
+            "records that were deleted after the backup was taken have not been restored. To restore them from the \
+             backup, use `ottla restore-topic --as`. If they are still in the bucket, you can also use `ottla \
+             restore-cluster --restore-point`"
         );
     }
 }
@@ -203,7 +208,7 @@ async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<Fou
             table => found.add(table.unwrap_or_default()),
         }
         if done % 10_000 == 9999 {
-            tracing::info!(done = done + 1, count, "reading the tables of contents of the bucket's objects");
+            tracing::info!(done = done + 1, count, "scanning the data objects in the bucket");
         }
     }
     Ok(found)

@@ -23,8 +23,9 @@ const QUICK_LISTING: Duration = Duration::from_secs(5);
 /// The most unknown packs that are remembered, and that an error names.
 const UNKNOWN_MAX: usize = 1_000_000;
 const NAMES_MAX: usize = 20;
-const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket; the last recovery or rebuild \
-     logged the affected offsets. Restore the objects and run `ottla tier rebuild`, or delete those records";
+const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket. The offsets were logged \
+    during the last recovery or rebuild. Restore the objects and run `ottla tier rebuild`, or delete the affected \
+    records";
 
 /// What the last listing found.
 struct BucketListing {
@@ -127,14 +128,18 @@ impl BucketListing {
             tracing::warn!(objects, example, "the bucket contains data objects unknown to this cluster, ignoring them");
         }
         let missing = missing.first().map(|example| {
-            tracing::error!(objects = missing.len(), "objects with live records are missing from the bucket");
+            tracing::error!(
+                objects = missing.len(),
+                "objects that contain retained records are missing from the bucket"
+            );
             if *example == short(MISSING_PACK) {
                 return TierError::Unreadable(MISSING_OFFSETS.into());
             }
             TierError::Unreadable(format!(
-                "the bucket is missing {} with live records, such as packs/*{example:016x}. Restore the objects and \
-                 check the bucket's lifecycle rules, run `ottla tier rebuild`, or delete those records",
-                counted(missing.len(), "pack")
+                "the bucket is missing {} with retained records, such as packs/*{example:016x}. Restore the objects \
+                 and check the bucket's lifecycle rules. If you cannot restore them, run `ottla tier rebuild` or \
+                 delete the affected records",
+                counted(missing.len(), "data object")
             ))
         });
         Ok(BucketListing { generation, began, taken: parts.env.now() - began, unknown, missing })
@@ -164,8 +169,8 @@ impl BucketListing {
             return Ok(());
         }
         Err(TierError::Unavailable(format!(
-            "job {job} is blocked by objects that may contain its topic's records but are unknown to this cluster. \
-             This can happen after a restore. Delete these objects: {}",
+            "job {job} is blocked by objects in the bucket that are unknown to this cluster. They may contain records \
+             of the job's topic, and can be left behind by a restore. Delete these objects: {}",
             holding.join(", ")
         )))
     }

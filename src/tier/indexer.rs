@@ -64,8 +64,8 @@ impl Indexer {
         let (kept, indexes) = (setting.max(2 * logs), indexes_of(&image.tier));
         if runs > UNINDEXED_RUNS_MAX && !has_indexes(&image) {
             return Err(TierError::Unavailable(format!(
-                "the cluster metadata lists {runs} offset ranges in tiered storage. Run `ottla upgrade finalize` so \
-                 that they can be indexed in the bucket instead"
+                "the cluster metadata tracks too many tiered offset ranges ({runs}). Run `ottla upgrade finalize` so \
+                 that Ottla can move them to indexes in the bucket"
             )));
         }
         if runs <= kept + kept / EXCESS_SHARE

@@ -93,7 +93,7 @@ impl Ownership {
                 (_, ClaimStep::Stop) => return Err(self.stay_read_only(parts, before, found.0).await?),
             }
         }
-        Err(TierError::Unavailable("ownership of the bucket keeps changing".to_owned()))
+        Err(TierError::Unavailable("cannot take ownership of the bucket because its owner keeps changing".to_owned()))
     }
 
     fn next_claim(&mut self, parts: &TierParts, before: TierOwner, found: (i64, KafkaUuid)) -> TierOwner {
@@ -159,8 +159,9 @@ impl Ownership {
             return self.start_history(parts, before, found).await;
         }
         Err(TierError::Unavailable(format!(
-            "this cluster was restored or recovered, so uploads are paused for another {} in case the previous owner \
-             of {} is still running. If that cluster is permanently lost, set ottla.tier.take.over={} to skip the wait",
+            "uploads are paused for another {} because this cluster was restored or recovered, and the previous owner \
+             of {} may still be running. If the previous owner is permanently lost, set ottla.tier.take.over={} to \
+             skip the wait",
             time_span(left_ms),
             parts.tier.bucket(),
             found.0

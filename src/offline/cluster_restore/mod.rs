@@ -110,8 +110,8 @@ impl<'a> ClusterRestore<'a> {
     pub fn question(&self) -> Option<String> {
         let (cluster, at) = (&self.image.cluster_id, timestamp_text(self.written_ms));
         let question = format!(
-            "This restores cluster {cluster} as of {at} and takes over its bucket. If that cluster is still running, \
-             it will no longer be able to upload. Is that cluster permanently lost?"
+            "This restores cluster {cluster} as of {at} and takes over its bucket. If the original cluster is still \
+             running, it will no longer be able to upload. Is the original cluster permanently lost?"
         );
         self.unstored.is_some().then_some(question)
     }
@@ -162,7 +162,10 @@ impl<'a> ClusterRestore<'a> {
             steps.push(format!("This node will wait for node {voter}, which has the cluster metadata."));
         }
         if node != voter && config.has_role("controller") && config.voters().is_empty() {
-            steps.push("It becomes a voter after `kafka-metadata-quorum add-controller`, or through auto-join.".into());
+            steps.push(
+                "This node becomes a voter when you run `kafka-metadata-quorum add-controller`, or through auto-join."
+                    .into(),
+            );
         }
         steps.join(" ")
     }
@@ -235,7 +238,7 @@ fn joined(
     let doubt = match choices.generation {
         Some(asked) if asked != generation => Some(format!("--generation is {asked}")),
         _ if !choices.skipped.is_subset(&open.plan.skipped) => {
-            Some("it does not skip the topics in --skip-topic".to_owned())
+            Some("it includes a topic that you listed in --skip-topic".to_owned())
         }
         Some(_) if has_brokers => None,
         _ => open.doubt(node, &choices.brokers, now_ms),
@@ -247,7 +250,7 @@ fn joined(
     doubt.map_or(Ok(Some(open)), |why| {
         Err(format!(
             "the restore of generation {generation} is still in progress, but {why}. Nothing was changed. Use \
-             --generation {generation} to join it, or --generation {next} on all nodes to start a new restore"
+             --generation {generation} to join that restore, or --generation {next} on all nodes to start a new restore"
         ))
     })
 }
@@ -267,8 +270,8 @@ fn new_plan(
         true if old.len() <= 1 => BTreeSet::from([node]),
         true => {
             return Err(format!(
-                "the lost cluster had brokers {}, but the configuration lists no other node. List the new cluster's \
-                 brokers with --brokers, or use --brokers {node} if this node is the only broker",
+                "the lost cluster had brokers {}, but the configuration lists only this node. List the new cluster's \
+                 brokers with --brokers. For a single broker, use --brokers {node}",
                 id_list(&old)
             ));
         }

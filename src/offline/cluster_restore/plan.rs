@@ -69,7 +69,7 @@ impl OpenRestore {
         } else if !self.plan.nodes.contains(&node) {
             Some(format!("it is for nodes {}", id_list(&self.plan.nodes)))
         } else if self.done.contains(&node) {
-            Some(format!("node {node} has already been restored as part of it"))
+            Some(format!("node {node} has already been restored"))
         } else {
             let begun = self.plan.begun_ms;
             (now_ms.saturating_sub(begun) > JOIN_MS_MAX).then(|| format!("it started at {}", timestamp_text(begun)))
@@ -96,8 +96,8 @@ impl RestorePlan {
         if newest == generation && holder != token {
             let next = generation.saturating_add(1);
             return Err(format!(
-                "a running cluster has claimed generation {generation} of the bucket. Stop that cluster and add \
-                 --generation {next}"
+                "a running cluster has taken ownership of the bucket (generation {generation}). Stop that cluster, \
+                 then run this command again with --generation {next}"
             ));
         }
         Ok(())

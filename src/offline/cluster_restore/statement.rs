@@ -20,8 +20,9 @@ Missing:
   records from the end offsets above onward; new records will reuse their offsets
   changes after the restore point: topics, settings, users, ACLs, offset commits, and erasures (run those again)
   possibly parts of committed transactions, because each partition ends at a different point. No transaction stays
-    open, and transactional producers must be restarted
-  committed offsets past an end offset: those groups resume at the end offset; other groups may get duplicates
+    open. Restart transactional producers
+  committed offsets beyond a partition's end offset: the group resumes at the end offset. Other groups may
+    consume some records again
   passwords and private keys in dynamic broker settings and in mirrors, if the cluster had no root key";
 
 /// The outcome of a restore for the whole cluster.
@@ -92,8 +93,7 @@ impl StatedTopic {
 
 impl fmt::Display for StatedTopic {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let how =
-            if self.source == "tier" { "served from tiered storage" } else { "loaded from its copy in the bucket" };
+        let how = if self.source == "tier" { "served from tiered storage" } else { "copied from the bucket" };
         write!(f, "{}: {}, {how}", printable(&self.name), byte_size(self.bytes))?;
         if let Some(at_ms) = self.newest_record_ms {
             write!(f, ", newest record {}", timestamp_text(at_ms))?;

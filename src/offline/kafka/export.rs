@@ -99,9 +99,11 @@ fn check_settings(transfer: &Transfer<'_>) -> Result<(), String> {
         return Err("log.dirs: an export writes to a single directory. Specify it with --data-dir".into());
     }
     if voters.len() > 1 {
-        return Err("controller.quorum.voters: an export creates a single-node cluster. List only that node, or use \
-                    controller.quorum.bootstrap.servers instead, which lets you add controllers later"
-            .into());
+        return Err(
+            "controller.quorum.voters: an export creates a single-node cluster. List only one node. To be able \
+            to add controllers later, use controller.quorum.bootstrap.servers instead"
+                .into(),
+        );
     }
     if voters.is_empty() && transfer.endpoints.is_empty() {
         return Err("the configuration defines no controller. Specify the configuration file that Kafka will use: \
@@ -120,8 +122,8 @@ pub(super) fn refuse_mirroring(source: &ClusterImage) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "a mirror is still replicating {}, and Kafka cannot continue the mirroring. Start the cluster and run `ottla \
-         cluster-mirrors --stop`, adding --force if the source cluster is permanently lost",
+        "a mirror is still replicating {}, and Kafka cannot take over a mirror. Start the cluster and run `ottla \
+         cluster-mirrors --stop`. Add --force if the source cluster is permanently lost",
         listed(&names)
     ))
 }
@@ -247,7 +249,9 @@ impl SourceDir {
             true
         });
         scanned.map_err(|failure| failure.0)?;
-        rows.into_iter().collect::<Option<_>>().ok_or_else(|| "corrupt data (run ottla verify): malformed row".into())
+        rows.into_iter()
+            .collect::<Option<_>>()
+            .ok_or_else(|| "corrupt data (run ottla verify): malformed index entry".into())
     }
 }
 
@@ -284,7 +288,7 @@ impl SourceLog<'_> {
     /// Kafka would take a batch with a wrong CRC for the end of the log.
     fn batch(&self, row: &Row<'_>) -> Result<(BatchHeader, bytes::Bytes), String> {
         let found = keys::base_of_batch(self.number, row.key).zip(row.batch());
-        let (base, place) = found.ok_or_else(|| self.damaged("malformed batch row"))?;
+        let (base, place) = found.ok_or_else(|| self.damaged("a batch has a malformed index entry"))?;
         let batch = self.dir.frozen.read(place).map_err(|why| self.damaged(&why))?;
         let is_sound = |header: &BatchHeader| {
             header.base_offset == base && header.size_bytes() == batch.len() && ottla_records::crc_matches(&batch)

@@ -93,14 +93,18 @@ fn open_sources(paths: &[PathBuf]) -> Result<(Vec<KafkaDir>, Vec<PathBuf>), Stri
 fn kraft_metadata(dirs: &[KafkaDir], notes: &mut Vec<String>) -> Result<ClusterImage, String> {
     let mut copies = Vec::new();
     for dir in dirs {
-        let cure =
-            |why| format!("{why}. If other nodes have an intact {METADATA_LOG}, move this node's copy elsewhere");
+        let cure = |why| {
+            format!(
+                "{why}. If another node has an intact {METADATA_LOG}, move the damaged copy out of its log \
+                directory and try again"
+            )
+        };
         copies.extend(read_metadata(dir, notes).map_err(cure)?);
     }
     newest_metadata(&copies, notes).ok_or_else(|| {
         format!(
-            "none of the directories contains Kafka's metadata ({METADATA_LOG}). Specify all log.dirs and each \
-             metadata.log.dir of the brokers and controllers"
+            "none of the directories contains Kafka's metadata ({METADATA_LOG}). Specify every directory in log.dirs \
+             and metadata.log.dir, for all brokers and controllers"
         )
     })
 }
@@ -147,8 +151,8 @@ fn check_source(transfer: &Transfer<'_>, dirs: &[KafkaDir], source: &ClusterImag
     match source.settings.names(ResourceKind::Topic).find(is_tiered) {
         None => Ok(()),
         Some(name) => Err(format!(
-            "topic {name} has remote.storage.enable set, so the directories contain only its newest records, and Ottla \
-             cannot read Kafka's tiered storage. Mirror the running cluster with `ottla cluster-mirrors`"
+            "topic {name} has remote.storage.enable set, so its older records are in Kafka's tiered storage, which \
+             Ottla cannot read. Mirror the running cluster with `ottla cluster-mirrors`"
         )),
     }
 }
@@ -172,7 +176,10 @@ fn find_logs<'a>(
             };
             // Kafka tells the controller of the new directory when the copy has caught up (KAFKA-16082).
             if log.is_future && dir.id != Some(partition.directory(dir.node)) {
-                notes.push(format!("skipped {}: it is an unfinished copy", log.folder.display()));
+                notes.push(format!(
+                    "skipped {}: it is an unfinished copy from a move between log directories",
+                    log.folder.display()
+                ));
             } else if electable(partition).contains(&dir.node) {
                 log.topic = topic.name.to_string();
                 found.entry(TopicIdPartition { topic: topic.id, partition: log.partition }).or_default().push(log);

@@ -36,7 +36,7 @@ pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) 
     if 2 * absent.len() > newest.voters.len() {
         notes.push(format!(
             "the metadata directories of most controllers were not specified (node {}). If the cluster kept running \
-             after node {} stopped, topics, settings and records added after that are missing",
+             after node {} stopped, the import lacks the topics, settings and records that were added later",
             listed(&absent),
             newest.node
         ));
@@ -89,8 +89,8 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     if !without_leader.is_empty() {
         notes.push(format!(
-            "the leader's directory was not specified for these partitions, so a follower was used and the latest \
-             records produced with acks=1 may be missing: {}",
+            "the leader's directory was not specified for some partitions, so a follower was used. The latest records \
+             produced with acks=1 may be missing from: {}",
             listed(&without_leader)
         ));
     }
@@ -98,8 +98,9 @@ pub(super) fn check_found<L: ReplicaLog>(
         return Ok(());
     }
     Err(format!(
-        "the directories contain no in-sync replica of {} ({}). Specify all log directories of those brokers. If a \
-         broker stopped before it created a new partition, start the Kafka cluster once more so that it can do so",
+        "the directories contain no in-sync replica of {} ({}). Specify all log directories of the brokers that host \
+         these partitions. If a partition is so new that it has no directory yet, start the Kafka cluster once more to \
+         create the directory",
         counted(missing.len(), "partition"),
         listed(&missing)
     ))

@@ -58,7 +58,7 @@ impl Transfer<'_> {
             return Ok(());
         }
         Err("process.roles: this node must be both a broker and a controller, because it receives the metadata and the \
-             records. Set the roles to broker,controller and configure a controller listener; you can move to \
+             records. Set the roles to broker,controller and configure a controller listener. You can move to \
              dedicated controllers later (docs/migrate/import-export.md)"
             .into())
     }

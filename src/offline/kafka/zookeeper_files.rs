@@ -79,7 +79,7 @@ fn files(folders: &[PathBuf], prefix: &str) -> Result<Vec<(i64, PathBuf)>, Strin
                 let (other, path) = (other.display(), path.display());
                 return Err(format!(
                     "{other} and {path} belong to different ZooKeeper servers. Specify the directories of only one \
-                     server, which must have been running until the cluster was shut down"
+                     server. Choose a server that was still running when Kafka was shut down"
                 ));
             }
             files.push((zxid, path));

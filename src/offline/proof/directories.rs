@@ -30,7 +30,7 @@ use ottla_storage::state::LogState;
 /// The partitions in which an envelope of another topic of the same name is tried; their number is not recorded.
 const NAMESAKE_PARTITIONS_MAX: usize = 10_000;
 const NAME_REMEDY: &str =
-    "To provide the topic names, also specify a controller's directory or backup from the same time";
+    "To resolve topic names, also specify a controller's data directory, or a controller backup taken at the same time";
 
 /// The base offset and the CRC of a stored batch.
 type BatchMark = (Offset, u32);

@@ -19,8 +19,8 @@ use ottla_tier_format::{Packs, TierError};
 use ottla_tier_store::{Bucket, BucketError};
 
 const TABLES_AT_ONCE: usize = 32;
-const NAME_REMEDY: &str = "If the topic is new, verify again after the next restore point; if it was deleted, verify \
-                           again after its objects are removed from the bucket";
+const NAME_REMEDY: &str = "If the topic is new, verify again after the next restore point is written. If the topic was \
+    deleted, verify again after its objects are removed from the bucket";
 
 /// The search of one cluster's packs.
 struct PackProof<'a> {

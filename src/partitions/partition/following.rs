@@ -313,7 +313,7 @@ impl Partition {
             if producers.is_some() {
                 tracing::info!(
                     partition = %self.name(), at.from, offset,
-                    "restarting the local log after the last tiered offset"
+                    "resetting the local log to start after the last tiered offset"
                 );
             } else if at.from > 0 {
                 tracing::warn!(

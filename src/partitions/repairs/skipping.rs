@@ -27,7 +27,11 @@ pub(super) async fn skip_all(job: &mut RepairJob, (brokers, others): (&[BrokerId
     while let Some((extent, live)) = job.extents.last() {
         job.repair.skip(extent).await?;
         let offsets = describe_offsets(std::slice::from_ref(live));
-        tracing::warn!(?partition, offsets, "skipped unreadable records on request, they are permanently lost");
+        tracing::warn!(
+            ?partition,
+            offsets,
+            "skipped unreadable records as requested; these records are permanently lost"
+        );
         job.extents.pop();
     }
     Ok(skipped)

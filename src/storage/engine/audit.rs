@@ -24,7 +24,7 @@ pub(super) fn audit(
     visit_block_rows(view, &(0..ID_END), &mut |row| {
         let ids = row.ids();
         if ids.start < std::mem::replace(&mut end, ids.end) {
-            wrong.push((row.file(), format!("{} overlaps the previous block", shown(ids.start))));
+            wrong.push((row.file(), format!("the index has overlapping entries at {}", shown(ids.start))));
         }
         let (live, length, ranges) = counted.entry(row.file()).or_default();
         *live += row.live_bytes();
@@ -42,10 +42,10 @@ pub(super) fn audit(
         let (live, length, ranges) = counted.remove(&file).unwrap_or_default();
         let mut report = |what: String| wrong.push((file, what));
         if live != row.live || (live < row.stored && !row.has_garbage()) {
-            report(format!("its blocks have {live} live bytes, but the index has {row:?}"));
+            report(format!("the file has {live} bytes in use, which does not match its index entry: {row:?}"));
         }
         if live > 0 && length_of(file).is_none_or(|found| found < length) {
-            report(format!("it is missing, or shorter than the {length} bytes of its blocks"));
+            report(format!("the file is missing, or is shorter than the expected {length} bytes"));
         }
         let mut known = catalog::ranges_of(view, file)?;
         known.sort_by_key(|range| range.start);
@@ -54,17 +54,18 @@ pub(super) fn audit(
             before.is_some_and(|known| range.end <= known.end)
         };
         ranges.iter().filter(|range| !is_known(range)).for_each(|range| {
-            report(format!("{} is outside the ranges indexed for this file", shown(range.start)));
+            report(format!(
+                "{} is in this file, but not in the offset ranges that the index lists for the file",
+                shown(range.start)
+            ));
         });
         if file & SEALED != 0 && file >= next_file {
-            report("the index lists its file number as unused, so a new file would reuse the number".into());
+            report("the index lists this file's number as unused, so a new file could get the same number".into());
         }
     }
-    wrong.extend(
-        counted
-            .into_keys()
-            .map(|file| (file, "the index refers to blocks in this file, but does not list the file".to_owned())),
-    );
+    wrong.extend(counted.into_keys().map(|file| {
+        (file, "the index refers to batches in this file, but has no entry for the file itself".to_owned())
+    }));
     audit_unsealed(view, &mut wrong)?;
     Ok(wrong)
 }

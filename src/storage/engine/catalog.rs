@@ -113,7 +113,7 @@ impl Sealing {
             Some(&[VERSION, converted, a, b, c, d]) => {
                 Ok(Sealing { next_file: u32::from_be_bytes([a, b, c, d]), is_converted: converted == 1 })
             }
-            Some(_) => Err(StorageFailure("the stored progress of storage maintenance is malformed".into())),
+            Some(_) => Err(StorageFailure("the index entry that tracks storage maintenance is malformed".into())),
         }
     }
 }

@@ -202,7 +202,7 @@ impl Frozen {
         }
         if let (false, Some(position)) = (met, flushed) {
             let what = format!(
-                "the index covers data up to byte {} of file {}, but there is no complete write group at that position",
+                "the index refers to byte {} of file {}, but the data at that position is missing or incomplete",
                 position.at, position.file
             );
             findings.push(Finding::damage(&folder, None, what));
@@ -279,7 +279,7 @@ impl Frozen {
                 let path = || path_of(&self.folder, file).display().to_string();
                 let file = self.file(file).map_err(|e| format!("{}: {e}", path()))?;
                 if at.saturating_add(u64::from(length)) > file.length().map_err(|e| e.to_string())? {
-                    return Err(format!("it is beyond the end of {}", path()));
+                    return Err(format!("the batch extends past the end of {}", path()));
                 }
                 let mut bytes = vec![0; length as usize];
                 file.read_exact(&mut bytes, at).map(|()| Bytes::from(bytes)).map_err(|e| e.to_string())

@@ -130,7 +130,7 @@ impl StoredFile {
         let Some((_, salt)) = self.header else {
             // A file that was created and never written has no header.
             if !is_last || !self.is_zero_from(0)? {
-                let what = "the file header is damaged: none of the file's write groups can be read";
+                let what = "the file header is damaged, so the whole file is unreadable";
                 findings.push(Finding::damage(&self.path, Some(0), what));
             }
             return Ok(findings);
@@ -159,7 +159,7 @@ impl StoredFile {
     /// What is to be said if the invalid bytes at `at` of the last file are no damage: groups that were written at the
     /// same time as later ones, or the old bytes of a reused file. `None` if they need another explanation.
     fn unfinished(&self, at: u64, has_next: bool, salt: u32) -> io::Result<Option<Option<Finding>>> {
-        let what = "incomplete write group, typical of a power failure: it will be truncated at startup";
+        let what = "incomplete write, typical of a power failure; it will be truncated at startup";
         let note = Finding::note(&self.path, Some(at), what);
         if has_next {
             let was_in_flight = self.next_group(at + 1, salt, &|group| group.synced_before.is_some())?.is_some();
@@ -243,26 +243,26 @@ impl StoredFile {
         let left = self.length - at;
         let damage = |what: String| Ok(Finding::damage(&self.path, Some(at), what));
         if let Some(next) = next {
-            return damage(format!("{} bytes are not a valid write group, or have a checksum mismatch", next - at));
+            return damage(format!("{} bytes are damaged (invalid format or checksum mismatch)", next - at));
         }
         let header = self.read(at, left.min(HEADER_BYTES as u64) as usize)?;
         let begins = header.iter().zip(GROUP_MAGIC.to_be_bytes()).all(|(byte, magic)| *byte == magic);
         let group = ValueGroup::of_header(&header, at);
         if !is_last {
-            return damage("a write group is incomplete or has a checksum mismatch".into());
+            return damage("the data at this position is incomplete or has a checksum mismatch".into());
         }
         if self.lacks_a_sector(at, group, salt)? && !self.was_whole(at, salt)? {
-            let what = "incomplete write group, typical of a power failure: it will be truncated at startup";
+            let what = "incomplete write, typical of a power failure; it will be truncated at startup";
             return Ok(Finding::note(&self.path, Some(at), what));
         }
         if group.is_some_and(|group| group.end() <= self.length) {
-            return damage("checksum mismatch in the last write group".into());
+            return damage("checksum mismatch in the last write to this file".into());
         }
         let is_torn = group.is_some() || (left < HEADER_BYTES as u64 && begins);
         if !is_torn || self.was_whole(at, salt)? {
-            return damage("the last write group's header or the bytes after it are corrupt".into());
+            return damage("the data at the end of the file is corrupt".into());
         }
-        let what = format!("incomplete write group, typical of a crash: {left} bytes will be truncated at startup");
+        let what = format!("incomplete write, typical of a crash: {left} bytes will be truncated at startup");
         Ok(Finding::note(&self.path, Some(at), what))
     }
 

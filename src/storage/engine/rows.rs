@@ -80,7 +80,7 @@ pub(super) fn visit_decoded<T>(
     view.visit(family, range, &mut |key, row| match decode(key, row) {
         Some(decoded) => visit(decoded),
         None => {
-            malformed = Some(StorageFailure(format!("malformed row {key:?} in column family {family:?}")));
+            malformed = Some(StorageFailure(format!("malformed index entry {key:?} in column family {family:?}")));
             false
         }
     })?;

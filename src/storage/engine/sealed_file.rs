@@ -142,7 +142,7 @@ pub(super) fn read_table(
     let read = |at: u64, length: usize| read(file, (at, length), note_read);
     let length = file.length()?;
     if length < BLOCK as u64 || read(0, FILE_HEADER_BYTES)? != file_header(MAGIC, number, 0) {
-        return Ok(Err((0, "this is not the header expected for this data file")));
+        return Ok(Err((0, "the data file has an invalid header")));
     }
     let trailer_at = length - TRAILER_BYTES as u64;
     let trailer = read(trailer_at, TRAILER_BYTES)?;
@@ -152,7 +152,7 @@ pub(super) fn read_table(
     let table_bytes = trailer_at.checked_sub(table_at).filter(|bytes| bytes / BLOCK as u64 <= count as u64);
     let table = table_bytes.filter(|_| magic == MAGIC).map(|bytes| read(table_at, bytes as usize + 12)).transpose()?;
     let Some(table) = table.filter(|table| crc32c::crc32c(table) == sum && table.len() >= count * ENTRY_BYTES) else {
-        return Ok(Err((trailer_at, "the file is truncated or its block table is damaged")));
+        return Ok(Err((trailer_at, "the file is truncated or its table of contents is damaged")));
     };
     let (mut blocks, mut next) = (Vec::with_capacity(count), FILE_HEADER_BYTES as u64);
     for mut fields in table.chunks(ENTRY_BYTES).take(count) {
@@ -161,7 +161,7 @@ pub(super) fn read_table(
         let (max_timestamp, at) = (fields.get_i64(), fields.get_u64());
         let [length, key, frames, sum] = [(); 4].map(|()| fields.get_u32());
         if at != next || at + u64::from(length) > table_at || key != NO_KEY || last < first {
-            return Ok(Err((table_at, "the block table is invalid")));
+            return Ok(Err((table_at, "the file's table of contents is invalid")));
         }
         let place = ValuePlace { file: number, at, length };
         blocks.push((SealedBlock { ids: first..last + 1, first, last, place, frames, max_timestamp }, sum));

@@ -113,7 +113,7 @@ impl SmallStore {
         while rows.valid() {
             rows.next();
         }
-        rows.status().map_err(failed("a table is damaged"))
+        rows.status().map_err(failed("a metadata store file is damaged"))
     }
 
     /// Rewrites all files, so that none keeps a value that was replaced or deleted. Blocking.

@@ -341,7 +341,7 @@ impl Store {
         let flushed = self.flush();
         self.rows.stop();
         if let Err(error) = self.values.finish() {
-            tracing::warn!(%error, "cannot release the preallocated space of the last value file");
+            tracing::warn!(%error, "cannot release the preallocated space of the last value log file");
         }
         flushed
     }
@@ -369,6 +369,6 @@ impl Store {
         drop(unpublished.unwrap_or_else(|| self.pending.lock()));
         // Recovery replays the commits after the checkpoint's position, so the copy may end at any later commit.
         self.values.back_up(&folders[0]).map_err(io_failed("back up the value log"))?;
-        self.files.back_up_sealed(to).map_err(io_failed("back up the sealed files"))
+        self.files.back_up_sealed(to).map_err(io_failed("back up the data files"))
     }
 }

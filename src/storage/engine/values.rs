@@ -291,7 +291,8 @@ impl ValueLog {
         compose: impl FnOnce(Position) -> (Vec<NewValue>, Vec<u8>),
     ) -> Result<NewGroup, Failure> {
         let mut active = self.active.lock();
-        let active = active.as_mut().map_err(|_| StorageFailure("the value log has no file".into()))?;
+        let active =
+            active.as_mut().map_err(|_| StorageFailure("the value log has no file open for writing".into()))?;
         let position = Position { file: active.number, at: active.end };
         let (values, rows) = compose(position);
         let values_bytes: u64 = values.iter().map(|value| value.bytes.len() as u64).sum();
@@ -488,7 +489,7 @@ fn replay(
     let at = file.visit_whole_groups(salt, begin.max(FILE_HEADER_BYTES as u64)..u64::MAX, apply)?;
     if at == begin {
         return damaged(format!(
-            " is damaged at byte {at}: the index refers to a write group at that position, but none can be read"
+            " is damaged at byte {at}: the index refers to data at that position, but the data is unreadable"
         ));
     }
     if file.is_zero_from(at)? {
@@ -496,7 +497,9 @@ fn replay(
     }
     let Some(last) = last else { return damaged(format!(" is damaged at byte {at}")) };
     if let Some(later) = file.synced_behind(at, salt)? {
-        return damaged(format!(" is damaged at byte {at}: a later write group at byte {later} is intact"));
+        return damaged(format!(
+            " is damaged at byte {at}: not a torn write, since the data at byte {later} is intact"
+        ));
     }
     if !file.is_reused() {
         tracing::warn!(file = %name, from = at, to = file.length, "truncating a torn write in the value log");

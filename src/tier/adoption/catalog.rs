@@ -33,7 +33,8 @@ pub fn records(
     for topic in newer.topics.iter().filter(is_tiered).filter(|topic| extends && !own.topics.was_deleted(topic.id)) {
         match own.topics.by_name(&topic.name) {
             Some(other) if other.id != topic.id => {
-                tracing::warn!(topic = %topic.name, "the tier has a newer topic with the same name, ignoring it");
+                tracing::warn!(topic = %topic.name, "ignoring a topic in tiered storage because this cluster has an \
+                    older topic with the same name");
             }
             known => {
                 adopted.insert(topic.id);
@@ -48,8 +49,8 @@ pub fn records(
             tracing::error!(
                 order = job.id,
                 topic = job.topic_name,
-                "this archived erasure job is missing from the bucket; repeat this job and all other erasures in the \
-                 topic since the backup"
+                "the details of an erasure job are missing from the bucket. Repeat this job and every other erasure \
+                 that was requested for the topic after the backup"
             );
             continue;
         }

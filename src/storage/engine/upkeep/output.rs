@@ -91,7 +91,7 @@ impl SealedOutput {
             let edits = Edits { ops: vec![ledger.sealing.put()], files: [(number, Some(FileRow::EMPTY))].into() };
             work.commit(ledger, edits).await?;
             work.figures.lock().files += 1;
-            let file = work.store.files.draft(number, work.class).map_err(io_failed("create a sealed file"))?;
+            let file = work.store.files.draft(number, work.class).map_err(io_failed("create a data file"))?;
             *self = SealedOutput { writer: Some(SealedWriter::new(number, file)), group, ..SealedOutput::default() };
         }
         Ok(())
@@ -170,7 +170,7 @@ impl SealedOutput {
     /// Completes the file, if there is one, and points the rows to it.
     pub(super) async fn finish(&mut self, work: &mut Work<'_>, ledger: &mut Ledger) -> Result<(), StorageFailure> {
         let Some(mut writer) = self.writer.take() else { return Ok(()) };
-        let failed = io_failed("write a sealed file");
+        let failed = io_failed("write a data file");
         let written = writer.finish().map_err(&failed)?;
         work.end_step().await?;
         if !sabotage::on(sabotage::SealedUnsynced) {

@@ -131,7 +131,7 @@ impl FileRewrite<'_> {
                 let gap = self.end.replace(row.ids().end).map(|end| end..row.ids().start);
                 let gap = gap.filter(|_| self.output.has_room_in_block(work, &row.blocks()[0]));
                 let follows = gap.map_or(Ok(false), |gap| is_empty(work, gap))?;
-                self.output.push_blocks(work, row, &read, follows).map_err(io_failed("write a sealed file"))?;
+                self.output.push_blocks(work, row, &read, follows).map_err(io_failed("write a data file"))?;
                 self.output.note_lifetime(work, lifetime);
                 self.output.limit_expiry(self.expires_ms);
                 work.end_step().await?;

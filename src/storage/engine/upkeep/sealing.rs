@@ -189,7 +189,10 @@ impl SealingWindow {
                 rows.next(work, &|file| self.files.get(&file).is_some_and(|it| it.is_copied_whole()))?
             {
                 if let Some(place) = left.first().and_then(|left| left.row.place()) {
-                    return Err(StorageFailure(format!("value file {} still contains a batch", place.file)));
+                    return Err(StorageFailure(format!(
+                        "value log file {} still contains a batch that should have been moved",
+                        place.file
+                    )));
                 }
             }
         }
@@ -282,7 +285,7 @@ fn copy(
     };
     let push = |output: &mut SealedOutput, bytes: &[u8]| {
         let pushed = parts().try_for_each(|(batch, range)| output.push_row(work, batch, &bytes[range]));
-        pushed.map_err(io_failed("write a sealed file"))
+        pushed.map_err(io_failed("write a data file"))
     };
     let place = match &run[0].row {
         BatchRow::Inline(batch) => return push(output, batch),
