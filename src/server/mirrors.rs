@@ -22,7 +22,7 @@ pub(super) fn start(services: &Arc<Services>) {
     services.mirrors.get_or_init(|| MirrorDesk {
         order: Box::new(move |command| {
             let mirrors = for_commands.clone();
-            Box::pin(async move { mirrors.order(command).await })
+            Box::pin(async move { mirrors.command(command).await })
         }),
         report: Box::new(move || mirrors.report()),
     });

@@ -66,7 +66,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         RefusalsInquiry::NAME => run(ctx, json, refusals::answer).await,
         BalancingInquiry::NAME => run(ctx, json, balancing::answer).await,
         MirrorsInquiry::NAME => run(ctx, json, mirrors::report).await,
-        MirrorCommand::NAME => run(ctx, json, mirrors::order).await,
+        MirrorCommand::NAME => run(ctx, json, mirrors::command).await,
         MembershipInquiry::NAME => run(ctx, json, mirrors::membership).await,
         TakeoverInquiry::NAME => run(ctx, json, mirrors::takeover).await,
         CredentialsInquiry::NAME => run(ctx, json, mirrors::credentials).await,
