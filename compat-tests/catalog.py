@@ -4,10 +4,8 @@ The short parts of the `plain` suites run side by side on a busy machine, so the
 need a heavy toolchain either. The longest come first.
 """
 
-from functools import partial
-
 import suites
-from runner.preparation import operations_fuzzer, pytest_folder, with_releases
+from runner.preparation import every_file, operations_fuzzer, pytest_folder, pytest_in_namespaces, with_releases
 from runner.suite import Part, Suite
 
 SUITES = [
@@ -37,7 +35,7 @@ SUITES = [
           suites.kill, covers="src/storage src/partitions src/base compat-tests/harness", plain=True,
           short=Part(arguments="--rounds 3 --stored 0")),
     Suite("restarts", "nodes are killed and started at once; two live nodes with one id are refused",
-          with_releases(partial(suites.with_cases, "restarts"), cases="mixed", full=True),
+          with_releases(pytest_folder("restarts", "suite.py"), cases="mixed", full=True),
           covers="src/metadata src/peer src/server", short=Part(cases="killed moved twins")),
     Suite("chaos", "three nodes: processes, networks, disks and clocks fail in forty ways; most of them take root",
           with_releases(suites.chaos, cases="upgraded inherited inherited-at-once"),
@@ -93,24 +91,24 @@ SUITES = [
           suites.mirror, covers="src/broker compat-tests/connect"),
     # Services
     Suite("balancing", "brokers are filled, drained and removed under load, also over kills; every record is counted",
-          partial(suites.with_cases, "balancing"), covers="src/metadata/controller/balancing", plain=True,
+          pytest_folder("balancing", every_file("balancing")), covers="src/metadata/controller/balancing", plain=True,
           short=Part(cases="one_more_and_one_less")),
     Suite("tiering", "tiered storage on two S3 servers and a folder: real consumers, store faults, switching off",
-          partial(suites.with_cases, "tiering"),
+          pytest_folder("tiering"),
           covers="src/tier src/tier-format src/tier-store compat-tests/harness/buckets.py "
                  "compat-tests/harness/moto.txt",
           plain=True, short=Part(cases="on_a_folder")),
     Suite("mirroring", "mirrors under kills, lost records, damaged batches and refusals; their stop loses nothing",
-          partial(suites.with_cases, "mirroring"), covers="src/mirror src/client", plain=True,
+          pytest_folder("mirroring"), covers="src/mirror src/client", plain=True,
           short=Part(cases="copy_and_stop")),
     Suite("erasure", "erased records leave every file, replica, backup and the tier; keys change; kills lose nothing",
-          partial(suites.with_cases, "erasure"), covers="src/erasure src/encryption", plain=True,
+          pytest_folder("erasure"), covers="src/erasure src/encryption", plain=True,
           short=Part(cases="batches_and_transactions")),
     Suite("encryption", "a planted value is in no file, no nonce comes twice, and a start without keys changes nothing",
-          partial(suites.with_cases, "encryption"), covers="src/encryption", plain=True,
+          pytest_folder("encryption"), covers="src/encryption", plain=True,
           short=Part(cases="planted_value format_3_opens")),
     Suite("backups", "every kind of node and its backup is verified; a deleted topic is restored",
-          partial(suites.with_cases, "backups"), covers="src/offline", plain=True, short=Part(cases="deleted-topic")),
+          pytest_folder("backups", "suite.py"), covers="src/offline", plain=True, short=Part(cases="deleted-topic")),
     Suite("registry", "the schema registry: its API, its topic, rights, limits, kills, and real clients",
           with_releases(suites.registry, cases="switched-off", full=True),
           covers="src/registry src/schemas src/web docs/develop/schema-registry.md", plain=True,
@@ -123,13 +121,14 @@ SUITES = [
           covers="src/web src/rest src/registry src/tools/redrive src/base/memory src/api/new_state.rs",
           plain=True, short=Part(cases="pool login forged audited denied fields proxy http_1_0 limited")),
     Suite("dev", "`ottla dev`: its services, its end, and a real client under each of its faults",
-          partial(suites.with_cases, "dev"), covers="src/dev", plain=True, short=Part(cases="services")),
+          pytest_folder("dev", "suite.py"), covers="src/dev", plain=True, short=Part(cases="services")),
     Suite("commands", "produce, consume, groups and Ottla's other commands; profiles; input files as people save them",
-          partial(suites.with_packages, "commands"), covers="src/cli src/tools src/admin src/client src/main.rs",
+          pytest_folder("commands"), covers="src/cli src/tools src/admin src/client src/main.rs",
           plain=True, short=Part(cases="produce_lines consume_ranges topic_commands"), tools="kcat"),
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
-          partial(suites.with_cases, "monitoring"), covers="src/monitoring src/metrics docs/grafana docs/prometheus",
-          plain=True, short=Part(cases="single_node"), tools="prometheus"),
+          pytest_folder("monitoring", every_file("monitoring")),
+          covers="src/monitoring src/metrics docs/grafana docs/prometheus", plain=True,
+          short=Part(cases="single_node"), tools="prometheus"),
     Suite("smoke", "the tutorial as printed, the console without a browser, metrics, and TLS with SCRAM and ACLs",
           pytest_folder("smoke"),
           covers="src/console src/metrics src/security src/server src/config src/lib.rs src/main.rs "
@@ -144,7 +143,7 @@ SUITES = [
           suites.security, covers="src/security src/network docs/operate/security.md",
           short=Part(cases="beyond logins setups")),
     Suite("restoring", "all disks are lost and the cluster comes back from its bucket; receipts of erasures are proved",
-          partial(suites.with_cases, "restoring"), covers="src/offline src/tier src/tier-format",
+          pytest_folder("restoring", "suite.py"), covers="src/offline src/tier src/tier-format",
           short=Part(cases="folder")),
     Suite("avro", "generated schemas, pairs and records beside Avro's Java library: same text, same verdict",
           suites.avro, covers="src/schemas"),
@@ -171,16 +170,16 @@ SUITES = [
     Suite("conversion", "a directory of OTTLA_OLD_BIN is served at once, and converted in spite of kills",
           with_releases(suites.conversion), covers="src/storage"),
     Suite("import", "the directories of a real Kafka are imported and exported, under running clients and after kills",
-          partial(suites.with_cases, "import"), covers="src/offline compat-tests/harness/old_kafka.py"),
+          pytest_folder("import", every_file("import")), covers="src/offline compat-tests/harness/old_kafka.py"),
     Suite("migrate", "`ottla migrate check`, `compare` with Kafka 2.8, 3.9 and 4.4: planted findings and differences",
           suites.migrate, covers="src/tools compat-tests/harness/old_kafka.py",
           short=Part(cases="a_copy_that_goes_on")),
     Suite("moving", "clients move from Kafka 2.8, 3.9 and 4.4 by the runbook as printed; the mirror at two sizes",
-          partial(suites.with_cases, "moving"), covers="src/mirror docs/migrate/moving-from-kafka.md"),
+          pytest_folder("moving"), covers="src/mirror docs/migrate/moving-from-kafka.md"),
     Suite("operations", "docs/operate/operations.md, step by step: a node is down, added, drained, replaced, upgraded",
           suites.operations, covers="src/metadata docs/operate/operations.md"),
     Suite("runbooks", "the manual's runbooks as printed, under load; the records are counted afterwards",
-          partial(suites.with_cases, "runbooks"), covers="src/metadata/quorum docs/operate/operations.md",
+          pytest_folder("runbooks", every_file("runbooks")), covers="src/metadata/quorum docs/operate/operations.md",
           short=Part(cases="lost_majority_static old_voters_are_refused deleted_topic copy_served_alone")),
     # Kafka's own tools and tests
     Suite("tools", "Kafka's own command-line tools; --compare puts their output beside a real Kafka's",
@@ -202,7 +201,7 @@ SUITES = [
     Suite("image", "what the container image starts with, in a scratch root; takes root",
           suites.image, covers="docker"),
     Suite("image-run", "the container image is built, and serves compose files; takes root",
-          partial(suites.with_cases, "image-run"), covers="docker"),
+          pytest_in_namespaces("image-run"), covers="docker"),
     Suite("kubernetes", "the Helm chart on a real control plane, from install to uninstall, under load; takes root",
           suites.kubernetes, covers="docker/chart", short=Part(cases="life_cycle forms_of_values bad_values")),
     Suite("package", "what the Debian package and the archive hold",

@@ -8,6 +8,7 @@ from pathlib import Path
 
 from harness import nginx, toolchain
 from runner.folders import folder_of
+from runner.preparation import every_file, pytest_folder, pytest_in_namespaces
 from runner.suite import Program
 
 HERE = Path(__file__).resolve().parent
@@ -191,38 +192,25 @@ def operations(options):
     return [Program("operations", command, limit_s=3600)]
 
 
-def with_cases(name: str, options: Namespace) -> list[Program]:
-    python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
-    words = [*(["--full"] if options.full else []), *(options.cases or "").split()]
-    return [Program(name, [python, folder_of(name) / "suite.py", *words], limit_s=3600)]
-
-
-def with_packages(name: str, options: Namespace) -> list[Program]:
-    """A suite of named cases with a requirements.txt."""
-    python = toolchain.python_with(name, folder_of(name) / "requirements.txt")
-    words = [*(["--full"] if options.full else []), *(options.cases or "").split()]
-    return [Program(name, [python, folder_of(name) / "suite.py", *words], limit_s=3600)]
-
-
 def migrate(options: Namespace) -> list[Program]:
     toolchain.need("java", "mvn")
-    return with_cases("migrate", options)
+    return pytest_folder("migrate")(options)
 
 
 def rest(options: Namespace) -> list[Program]:
     toolchain.need("curl")
-    return with_packages("rest", options)
+    return pytest_folder("rest", "v[23]_*.py")(options)
 
 
 def kubernetes(options: Namespace) -> list[Program]:
     toolchain.need("curl", "openssl")
-    return with_cases("kubernetes", options)
+    return pytest_in_namespaces("kubernetes")(options)
 
 
 def console(options: Namespace) -> list[Program]:
     toolchain.need("chromium")
     axe = toolchain.node_modules(folder_of("console")) / "axe-core" / "axe.min.js"
-    return [replace(program, env={"OTTLA_AXE": str(axe)}) for program in with_packages("console", options)]
+    return [replace(program, env={"OTTLA_AXE": str(axe)}) for program in pytest_folder("console")(options)]
 
 
 def behind_nginx(options: Namespace) -> list[Program]:
@@ -235,13 +223,13 @@ def behind_nginx(options: Namespace) -> list[Program]:
 def fixtures(options: Namespace) -> list[Program]:
     toolchain.need("cc", "objdump")
     env = {"OTTLA_NODE_MODULES": str(toolchain.node_modules(folder_of("fixtures")))}
-    return [replace(program, env=env) for program in with_packages("fixtures", options)]
+    return [replace(program, env=env) for program in pytest_folder("fixtures")(options)]
 
 
 def old_clients(options: Namespace) -> list[Program]:
     toolchain.need("java", "mvn")
     env = {"OTTLA_GO_CLIENT": str(toolchain.go_program(HERE / "old-clients" / "go"))}
-    return [replace(program, env=env) for program in with_packages("old-clients", options)]
+    return [replace(program, env=env) for program in pytest_folder("old-clients")(options)]
 
 
 def registry(options: Namespace) -> list[Program]:
@@ -255,9 +243,7 @@ def registry(options: Namespace) -> list[Program]:
     if not cases or "java" in cases:
         report = HERE / "java" / "src" / "ottla" / "compat" / "Report.java"
         env["OTTLA_JAVA_CLIENT"] = toolchain.java_classes(folder / "java", KAFKA, report)
-    python = toolchain.python_with("registry", folder / "requirements.txt")
-    command = [python, folder / "suite.py", *(["--full"] if options.full else []), *cases]
-    return [Program("registry", command, limit_s=3600, env=env)]
+    return [replace(program, env=env) for program in pytest_folder("registry", every_file("registry"))(options)]
 
 
 def chaos(options):
@@ -287,9 +273,8 @@ def install(options: Namespace) -> list[Program]:
     release = os.environ.get("OTTLA_RELEASE")
     if not release:
         toolchain.need("cargo", "dpkg-deb", "dpkg-shlibdeps")
-    command = [sys.executable, folder_of("install") / "suite.py", *(options.cases or "").split()]
     env = {"OTTLA_RELEASE": os.path.abspath(release)} if release else {}
-    return [Program("install", command, limit_s=3600, env=env)]
+    return [replace(program, env=env) for program in pytest_folder("install", "suite.py")(options)]
 
 
 def retention(options):

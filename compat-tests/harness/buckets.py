@@ -24,7 +24,7 @@ from urllib.parse import quote
 
 from harness import toolchain
 from harness.broker import free_ports
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 
 VERSITYGW = "github.com/versity/versitygw/cmd/versitygw@v1.8.0"
 BUCKET, PREFIX, KEY, SECRET = "tier", "ottla", "dummy-key", "dummy-secret"

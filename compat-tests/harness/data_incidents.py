@@ -6,8 +6,8 @@ from contextlib import contextmanager
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
 
-from harness.cases import LIMIT_S, until
 from harness.teller import Teller
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 # With these settings a broker takes transactional records that no coordinator knows of, as Kafka did before 3.6.

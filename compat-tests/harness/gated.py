@@ -9,8 +9,8 @@ from pathlib import Path
 from harness import admin_requests, tiered
 from harness.admin_requests import Rejected
 from harness.broker import Broker, Target
-from harness.cases import until
 from harness.operated import ENCRYPTED, RECORDS, OperatedCluster, produce, rejected
+from harness.waiting import until
 
 
 def node_settings(work: Path) -> dict[str, str]:

@@ -13,8 +13,8 @@ from socket import socket
 
 from harness import toolchain
 from harness.broker import free_ports
-from harness.cases import until
 from harness.stores import KEY, must
+from harness.waiting import until
 
 PROGRAM = os.environ.get("OTTLA_NGINX", "")
 _UPSTREAMS: dict[str, str] = {}

@@ -13,10 +13,10 @@ from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import admin_requests
 from harness.admin_requests import Rejected
 from harness.broker import Target
-from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster, Node
 from harness.reading import to_the_end
 from harness.seed import SEEDED
+from harness.waiting import LIMIT_S, until
 
 # Roles need an authorizer.
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",

@@ -5,7 +5,7 @@ from typing import Any
 
 from confluent_kafka import Consumer, KafkaError
 
-from harness.cases import LIMIT_S
+from harness.waiting import LIMIT_S
 
 
 def to_the_end(consumer: Consumer, topic: str, partitions: int) -> list[Any]:

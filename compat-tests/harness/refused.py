@@ -7,7 +7,7 @@ from typing import Any
 
 from confluent_kafka import KafkaException, Producer
 
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 from harness.web import Site, bearer
 
 

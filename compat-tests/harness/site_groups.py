@@ -15,7 +15,7 @@ from confluent_kafka import Consumer, Producer, ShareConsumer, TopicPartition
 from confluent_kafka.admin import NewTopic
 from tools.held import NOT_YET, Streamer
 
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 from harness.web import Site, password
 
 SASL_HANDSHAKE, SASL_AUTHENTICATE, JOIN_GROUP, SYNC_GROUP = (17, 1), (36, 1), (11, 2), (14, 1)

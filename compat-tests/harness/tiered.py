@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from harness import load
-from harness.cases import until
 from harness.stores import run
+from harness.waiting import until
 
 TIERED = {"remote.storage.enable": "true"}
 PARTITIONS, RECORDS, RECORD_BYTES = 3, 100, 1000

@@ -23,9 +23,9 @@ from urllib.parse import quote, urlsplit
 
 from harness import nginx
 from harness.broker import Broker, Target, free_ports
-from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster
 from harness.stores import KEY, must
+from harness.waiting import LIMIT_S, until
 
 # A super user; one who may read and describe everything, and change nothing; one without any ACL.
 USERS = ("admin", "reader", "nobody")

@@ -7,9 +7,9 @@ import sys
 from pathlib import Path
 
 from harness.broker import Broker, Target
-from harness.cases import until
 from harness.report import Report, log
 from harness.speaker import Speaker
+from harness.waiting import until
 from version_cases import SETTING
 
 RECORDS = 10
@@ -93,14 +93,11 @@ def check_libraries(work: Path, report: Report, libraries: list[str]) -> None:
                 check_client(broker, library, f"{library}-on", FAILING[library][1])
 
 
-def sarama_commits(work: Path, report: Report) -> None:
+def test_sarama_commits(work: Path, report: Report) -> None:
     """sarama 1.38 with its defaults commits only with the setting."""
     check_libraries(work, report, ["sarama"])
 
 
-def other_clients(work: Path, report: Report) -> None:
+def test_other_clients(work: Path, report: Report) -> None:
     """The other libraries, which wait for some seconds."""
     check_libraries(work, report, [library for library in FAILING if library != "sarama"])
-
-
-CASES = [sarama_commits, other_clients]

@@ -7,8 +7,8 @@ import shutil
 import tempfile
 from pathlib import Path
 
-from harness.cases import until
 from harness.old_kafka import KafkaCluster, log_dirs
+from harness.waiting import until
 from kafka import KafkaProducer  # type: ignore[attr-defined]  # mypy finds compat-tests/kafka
 
 OUT = Path(__file__).resolve().parents[2] / "src" / "records" / "old_formats"

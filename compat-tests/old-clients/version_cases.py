@@ -8,11 +8,10 @@ from pathlib import Path
 from typing import Any
 
 from harness.broker import free_ports
-from harness.cases import until
 from harness.cluster import Cluster
 from harness.old_kafka import KafkaCluster
-from harness.report import Report
 from harness.speaker import Speaker, shapes
+from harness.waiting import until
 
 SETTING = "ottla.old.request.versions.enable"
 SECURED = {
@@ -132,7 +131,7 @@ class Conversation:
         return {api["api_key"]: range(api["min_version"], api["max_version"] + 1) for api in apis}
 
 
-def versions(work: Path, _report: Report) -> None:
+def test_versions(work: Path) -> None:
     """Ottla names every version that Kafka 3.9 names, but the oldest of Fetch, and answers as that does."""
     with KafkaCluster(work / "kafka", "3.9.1", settings=SECURED, secured="SASL_PLAINTEXT") as kafka:
         theirs = Conversation(kafka.secured_bootstrap)
@@ -154,6 +153,3 @@ def versions(work: Path, _report: Report) -> None:
     differing = [f"Ottla {our}\nKafka {their}" for our, their in zip(ours.answers, theirs.answers, strict=True)
                  if our != their]
     assert not differing, "\n" + "\n".join(differing)
-
-
-CASES = [versions]

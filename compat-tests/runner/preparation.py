@@ -14,22 +14,43 @@ from runner.suite import Prepare, Program
 
 # The commit that is built if the variable names no binary.
 RELEASES = {"OTTLA_OLD_BIN": "1c1c712", "OTTLA_PREVIOUS_BIN": "928d2afa"}
+# The files in which pytest looks for tests, and whose asserts it rewrites, unless a suite names others.
+TEST_FILES = "test_*.py *_cases.py cases_*.py"
 
 
-def pytest_folder(name: str) -> Prepare:
+def pytest_folder(name: str, files: str = TEST_FILES) -> Prepare:
     """Runs pytest on the folder of a suite, with that folder's requirements.txt if it has one."""
     def prepare(options: Namespace) -> list[Program]:
         owner = name if (folder_of(name) / "requirements.txt").exists() else "runner"
         python = toolchain.python_with(owner, folder_of(owner) / "requirements.txt")
-        return [Program(name, pytest_command(folder_of(name), options.cases, python), limit_s=3600)]
+        command = pytest_command(folder_of(name), options.cases, python, files, options.full)
+        return [Program(name, command, limit_s=3600)]
 
     return prepare
 
 
-def pytest_command(folder: Path, cases: str | None, python: str | Path = sys.executable) -> list[str | Path]:
-    """The command that runs the tests in `folder` whose names contain one of the words of `cases`, or all."""
+def every_file(name: str) -> str:
+    """The `files` of a suite whose tests may be in any module of its folder."""
+    # A plain *.py would also make pytest rewrite the asserts of every imported library.
+    return f"*/{name}/*.py"
+
+
+def pytest_in_namespaces(name: str) -> Prepare:
+    """Like `pytest_folder`, but the folder's suite.py prepares namespaces and starts pytest in them."""
+    def prepare(options: Namespace) -> list[Program]:
+        (program,) = pytest_folder(name)(options)
+        python = program.command[0]
+        return [replace(program, command=[python, folder_of(name) / "suite.py", *program.command])]
+
+    return prepare
+
+
+def pytest_command(folder: Path, cases: str | None, python: str | Path = sys.executable, files: str = TEST_FILES,
+                   full: bool = False) -> list[str | Path]:
+    """The command that runs the tests in `folder` that the words of `cases` select, or all."""
     return [python, "-m", "pytest", "-p", "runner.pytest_plugin", "-p", "no:cacheprovider", "--quiet", "--tb=short",
-            "--basetemp=cases", f"--rootdir={folder}", f"--cases={cases or ''}", folder]
+            "--capture=no", "--strict-markers", "-o", f"python_files={files}", "--basetemp=cases",
+            f"--rootdir={folder}", f"--cases={cases or ''}", *(["--full"] if full else []), folder]
 
 
 def with_releases(prepare: Prepare, variables: str = "OTTLA_OLD_BIN", cases: str = "", full: bool = False) -> Prepare:

@@ -1,10 +1,12 @@
 """What run.py counts as passed, for plain programs and for pytest."""
 
+import io
 import os
 import subprocess
 import sys
 import tempfile
 from argparse import Namespace
+from contextlib import redirect_stdout
 from pathlib import Path
 from unittest.mock import patch
 
@@ -36,6 +38,27 @@ def test_skipif(): pass
 @pytest.mark.xfail
 def test_xfail(): assert False
 """
+NAMED_CASES = """
+import pytest
+
+@pytest.mark.full
+def test_copy_large(): pass
+def test_copy(): pass
+def test_copy_twice(): pass
+@pytest.mark.on_request
+def test_copy_by_hand(): pass
+@pytest.mark.case_name("deleted-topic")
+def test_deleted_topic(work): assert work.name == "deleted-topic" and work.is_dir()
+@pytest.mark.parametrize("tls", [pytest.param(True, marks=pytest.mark.case_name("secured_{}"))])
+def test_login(tls): pass
+"""
+INNER_CHECKS = """
+def test_first(): pass
+def test_steps(report):
+    report.figure("size", 3, "MB")
+    with report.check("step"):
+        assert 1 + 1 == int("3")
+"""
 
 
 def shell(script: str) -> Prepare:
@@ -52,7 +75,9 @@ def exit_code(work: Path, prepare: Prepare, arguments: str) -> int:
     run.ENDING.clear()
     with (patch.object(run, "SUITES", suites), patch.object(sys, "argv", ["run.py", *arguments.split()]),
           patch.object(tempfile, "tempdir", str(work)), patch.dict(os.environ, OTTLA_NOT_RUN=str(work / "not-run"))):
-        return run.main()
+        # Its `check` lines would count as results of this suite.
+        with redirect_stdout(io.StringIO()):
+            return run.main()
 
 
 @pytest.mark.parametrize(("prepare", "plain", "strict"), [
@@ -97,10 +122,37 @@ def test_old_release_only_for_cases_that_need_it(monkeypatch: pytest.MonkeyPatch
 def test_pytest_results(tmp_path: Path, cases: str, expected: list[str]) -> None:
     (tmp_path / "test_cases.py").write_text(PYTEST_CASES)
     (tmp_path / "test_module.py").write_text("import pytest\npytest.importorskip('no_such_module')\n")
-    done = subprocess.run(pytest_command(tmp_path, cases), cwd=tmp_path, capture_output=True, text=True, check=False)
+    outcome, _ = run_pytest(tmp_path, cases)
+    results = (outcome.ok, outcome.failed, outcome.skipped, outcome.unavailable)
+    assert [" ".join(name for name, _ in checks) for checks in results] == expected
+
+
+@pytest.mark.parametrize(("cases", "full", "expected"), [
+    pytest.param("", False, "copy copy_twice deleted-topic secured_login", id="default"),
+    pytest.param("", True, "copy copy_twice deleted-topic secured_login copy_large", id="full"),
+    pytest.param("copy deleted-topic", True, "copy deleted-topic", id="exact_names"),
+    pytest.param("cop", False, "copy copy_twice", id="part_of_a_name"),
+    pytest.param("copy_by_hand copy_large", False, "copy_by_hand copy_large", id="marked_cases"),
+])
+def test_case_selection(tmp_path: Path, cases: str, full: bool, expected: str) -> None:
+    (tmp_path / "named_cases.py").write_text(NAMED_CASES)
+    outcome, code = run_pytest(tmp_path, cases, full)
+    assert (" ".join(name for name, _ in outcome.ok), code) == (expected, 0)
+
+
+def test_failed_inner_check_fails_its_test(tmp_path: Path) -> None:
+    (tmp_path / "inner_cases.py").write_text(INNER_CHECKS)
+    outcome, code = run_pytest(tmp_path, "")
+    assert ([name for name, _ in outcome.failed], outcome.figures, code) == (["step", "steps"], ["size 3 MB"], 1)
+    assert "(1 + 1) == 3" in dict(outcome.failed)["step"]
+
+
+def run_pytest(folder: Path, cases: str, full: bool = False) -> tuple[Outcome, int]:
+    """What run.py makes of the tests in a folder, and pytest's exit code."""
+    done = subprocess.run(pytest_command(folder, cases, full=full), cwd=folder, capture_output=True, text=True,
+                          env={**os.environ, "OTTLA_WORK": str(folder)}, check=False)
     outcome = Outcome("pytest")
     for line in done.stdout.splitlines():
         outcome.take(line)
     outcome.finish(done.returncode)
-    results = (outcome.ok, outcome.failed, outcome.skipped, outcome.unavailable)
-    assert [" ".join(name for name, _ in checks) for checks in results] == expected
+    return outcome, done.returncode

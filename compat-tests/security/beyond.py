@@ -15,9 +15,10 @@ from harness.broker import Target, exit_on_sigterm, free_ports
 from harness.cluster import Cluster, ClusterTarget, Node
 from harness.report import Report
 from harness.stores import run
+from harness.waiting import until
 
 from bare import LIMIT_S, Connection, admitted_as, bearer, plain, scram, shown_certificate, tls
-from configured import KAFKA, PLAIN, PROVIDERS, Configured, until
+from configured import KAFKA, PLAIN, PROVIDERS, Configured
 from pki import AUTHORITY, LOCAL, Identity, Pki
 from setups import checking_tokens, pem
 from web import Provider, kubernetes, proxy
@@ -89,7 +90,7 @@ def signed_tokens(work: Path, pki: Pki) -> None:
     with cluster:
         replicate(cluster, "first")
         issued = provider.issued
-        until(lambda: provider.issued >= issued + 12)
+        until("the tokens are renewed", lambda: provider.issued >= issued + 12, limit_s=LIMIT_S)
         replicate(cluster, "later")
 
 
@@ -151,10 +152,12 @@ def renewal(work: Path, pki: Pki) -> None:
         assert shown_certificate(of_files) == shown_certificate(of_secret) == der(first)
         key.write_text(second.key.read_text())
         secrets["node"] = {"tls.key": second.key.read_text(), "tls.crt": second.certificate.read_text()}
-        until(lambda: shown_certificate(of_secret) == der(second) and "key does not match" in node.log.read_text())
+        until("only the complete pair is loaded",
+              lambda: shown_certificate(of_secret) == der(second) and "key does not match" in node.log.read_text(),
+              limit_s=LIMIT_S)
         assert shown_certificate(of_files) == der(first)
         chain.write_text(second.certificate.read_text())
-        until(lambda: shown_certificate(of_files) == der(second))
+        until("the new files are loaded", lambda: shown_certificate(of_files) == der(second), limit_s=LIMIT_S)
 
 
 def changed_logins(work: Path, _: Pki) -> None:
@@ -177,7 +180,7 @@ def changed_logins(work: Path, _: Pki) -> None:
         except KafkaException as refused:
             assert "com.example.Ldap" in str(refused), refused
         change(f' {PLAIN} user_a="new"; ')
-        until(lambda: admitted_as(port, login=plain("a", "new")))
+        until("the new password is accepted", lambda: admitted_as(port, login=plain("a", "new")), limit_s=LIMIT_S)
     with node:
         assert [admitted_as(port, login=plain("a", password)) for password in ("old", "new")] == [None, "a"]
 
@@ -225,7 +228,7 @@ def log_lines(work: Path, pki: Pki) -> None:
                 assert Connection(stream).principal() == "CN=weak" and not stream.session_reused
                 session = stream.session
         assert admitted_as(port) is None
-        until(lambda: "is not using TLS" in node.log.read_text())
+        until("the plaintext client is logged", lambda: "is not using TLS" in node.log.read_text(), limit_s=LIMIT_S)
     log = node.log.read_text()
     assert (log.count("connection closed"), log.count("SHA-1")) == (1, 1), log
 

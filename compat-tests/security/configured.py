@@ -1,7 +1,5 @@
 """One node with many listeners, set up by a properties file and the options of Java, as Ottla or as Kafka."""
 
-import time
-from collections.abc import Callable
 from pathlib import Path
 
 from harness.broker import Broker, Target, free_ports
@@ -52,12 +50,3 @@ class Configured(Broker):
         """Adds a -D option where the start script of this broker would put it."""
         variable = "JAVA_TOOL_OPTIONS" if self.is_kafka else "KAFKA_OPTS"
         self.env[variable] = f"{self.env.get(variable, '')} -D{name}={value}"
-
-
-def until(holds: Callable[[], object], limit_s: float = 60) -> float:
-    """Asks again and again; the seconds until it held."""
-    began = time.monotonic()
-    while not holds():
-        assert time.monotonic() - began < limit_s, f"not within {limit_s} s"
-        time.sleep(0.05)
-    return time.monotonic() - began

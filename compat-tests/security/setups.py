@@ -14,9 +14,10 @@ from pathlib import Path
 from harness.broker import exit_on_sigterm
 from harness.report import Report
 from harness.stores import SECRET, run
+from harness.waiting import until
 
 from bare import Login, admitted_as, bearer, plain, tls
-from configured import KAFKA, PLAIN, PROVIDERS, Configured, until
+from configured import KAFKA, PLAIN, PROVIDERS, Configured
 from pki import AUTHORITY, LOCAL, Identity, Pki, rsa
 from web import Provider, proxy
 
@@ -231,7 +232,9 @@ def check_clients(report: Report, work: Path, pki: Pki, group: str) -> None:
                 provider.add_key("two")
                 login = bearer(provider.token("a", "two"))
                 # Both need a second or two; the regular fetch comes after an hour.
-                report.figure("key-rotation", f"{until(lambda: admitted_as(cases[-1].port, login=login), 20):.1f}", "s")
+                began = time.monotonic()
+                until("the new key is accepted", lambda: admitted_as(cases[-1].port, login=login), limit_s=20)
+                report.figure("key-rotation", f"{time.monotonic() - began:.1f}", "s")
 
 
 def check_refusals(report: Report, work: Path, pki: Pki) -> None:

@@ -7,8 +7,8 @@ from confluent_kafka import KafkaError, Producer
 from confluent_kafka.admin import NewTopic
 
 from harness import load
-from harness.cases import LIMIT_S, until
 from harness.gauges import metrics
+from harness.waiting import LIMIT_S, until
 from harness.web import SCRAM_USER, Site
 
 VALUE = b"first-order"

@@ -16,7 +16,7 @@ from pathlib import Path
 import pytest
 
 from harness.broker import Target, free_ports
-from harness.cases import LIMIT_S
+from harness.waiting import LIMIT_S
 
 PAGE = Path(__file__).resolve().parents[2] / "docs" / "tutorial.md"
 BLOCK = re.compile(r"```sh\n(.*?)```\n(?:\n```text\n(.*?)```)?", re.DOTALL)

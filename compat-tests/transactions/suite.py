@@ -17,7 +17,7 @@ from pathlib import Path
 
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
-from harness import cases, load
+from harness import load, waiting
 from harness.broker import exit_on_sigterm
 from harness.cluster import Cluster
 from harness.report import Report, log
@@ -138,7 +138,7 @@ def copy(cluster, chaos, options, target, is_group):
     for worker in copiers:
         worker.start()
     # On a slow machine, all kills would otherwise be over before the first transaction begins.
-    cases.until(f"records in {target}", lambda: has_begun(cluster, copiers, target))
+    waiting.until(f"records in {target}", lambda: has_begun(cluster, copiers, target))
     until, deadline = chaos.kills + options.rounds, time.monotonic() + LIMIT_S
     # A copier ends when its share is done, or empty, while a killed member may still hold a partition. So one more
     # runs at the end, alone.

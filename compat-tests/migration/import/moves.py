@@ -15,9 +15,9 @@ from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness import old_kafka
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
 from harness.cluster import Node
 from harness.old_kafka import KafkaCluster, log_dirs
+from harness.waiting import LIMIT_S, until
 
 NEWEST = old_kafka.VERSIONS[-1]
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "migrate" / "import-export.md"

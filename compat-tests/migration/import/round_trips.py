@@ -13,7 +13,6 @@ from moves import (NEWEST, DynamicKafka, digest, dump, exporting, identity, impo
 from harness import toolchain
 from harness.cluster import Node
 from harness.old_kafka import KafkaCluster, log_dirs
-from harness.report import Report
 
 HERE = Path(__file__).resolve().parent
 EVERY_TYPE = "classic,consumer,share,streams"
@@ -116,17 +115,17 @@ def secured(work: Path, version: str) -> KafkaCluster:
     return KafkaCluster(work, version, settings=SECURED, secured="SASL_PLAINTEXT")
 
 
-def from_kafka_4_4(work: Path, _: Report) -> None:
+def test_from_kafka_4_4(work: Path) -> None:
     kafka = DynamicKafka(work, NEWEST, settings=SECURED, secured="SASL_PLAINTEXT")
     round_trip(work, kafka, EVERY_TYPE, kafka.node(1))
 
 
-def from_kafka_3_9(work: Path, _: Report) -> None:
+def test_from_kafka_3_9(work: Path) -> None:
     kafka = secured(work, "3.9.1")
     round_trip(work, kafka, "classic", kafka.node(1))
 
 
-def from_zookeeper(work: Path, _: Report) -> None:
+def test_from_zookeeper(work: Path) -> None:
     """Kafka 2.8 below a chroot; the way back leads to Kafka 3.9 with KRaft."""
     kafka, last = secured(work, "2.8.2"), secured(work / "kraft", "3.9.1").node(1)
     node, zookeeper = kafka.node(1), zookeeper_of(kafka)
@@ -139,7 +138,7 @@ def from_zookeeper(work: Path, _: Report) -> None:
     round_trip(work, kafka, "classic", last)
 
 
-def founded_by_ottla(work: Path, _: Report) -> None:
+def test_founded_by_ottla(work: Path) -> None:
     """A cluster that has never been Kafka's."""
     kafka = secured(work, NEWEST)
     node, ottla = kafka.node(1), successor(kafka.node(1))

@@ -4,7 +4,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import time
 from collections.abc import Callable
 from dataclasses import astuple, dataclass
@@ -16,7 +15,6 @@ from moves import NEWEST, create, exporting, importing, running, settings_of, wr
 from harness.old_kafka import KafkaCluster, log_dirs
 from harness.report import Report
 
-IS_FULL = "--full" in sys.argv
 RECORD_BYTES = 1000
 # Time on the processor is judged, because it hardly depends on what else the machine does. A fifth is for noise.
 RATIO_MAX = 12
@@ -101,11 +99,11 @@ def compare(work: Path, report: Report, grow: Callable[[str, str, int], None]) -
         assert large[what].memory_mb <= MEMORY_MB_MAX, f"{what}: {large[what]}"
 
 
-def ten_times_the_data(work: Path, report: Report) -> None:
-    tenth = 400_000_000 if IS_FULL else 100_000_000
+def test_ten_times_the_data(work: Path, report: Report, is_full: bool) -> None:
+    tenth = 400_000_000 if is_full else 100_000_000
     compare(work, report, lambda bootstrap, name, tenths: fill(bootstrap, name, 4, tenths * tenth))
 
 
-def ten_times_the_partitions(work: Path, report: Report) -> None:
-    tenth = 500 if IS_FULL else 200
+def test_ten_times_the_partitions(work: Path, report: Report, is_full: bool) -> None:
+    tenth = 500 if is_full else 200
     compare(work, report, lambda bootstrap, name, tenths: fill(bootstrap, name, tenths * tenth, tenths * tenth * 5000))

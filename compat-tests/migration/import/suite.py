@@ -6,20 +6,17 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 from itertools import chain
 from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
 from moves import (NEWEST, DynamicKafka, create, dump, exporting, identity, importing, printed, quorum_settings, read,
                    run, running, settings_of, successor, verify, write, zookeeper_of)
-from round_trips import founded_by_ottla, from_kafka_3_9, from_kafka_4_4, from_zookeeper
-from sizes import fill, ten_times_the_data, ten_times_the_partitions
+from sizes import fill
 
-from harness.cases import LIMIT_S, run_cases, until
 from harness.cluster import Cluster
 from harness.old_kafka import KafkaCluster, log_dirs
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 
 def size(file: Path) -> int:
@@ -30,7 +27,7 @@ def size(file: Path) -> int:
         return 0
 
 
-def killed_at_work(work: Path, _: Report) -> None:
+def test_killed_at_work(work: Path) -> None:
     """Kafka is killed while it compacts one topic, moves a replica between its directories, and deletes a topic."""
     disks = [work / "disk-1", work / "disk-2"]
     kafka = KafkaCluster(work, NEWEST, settings={"log.dirs": ",".join(map(str, disks)), "log.cleaner.backoff.ms": "200",
@@ -81,7 +78,7 @@ def killed_at_work(work: Path, _: Report) -> None:
     assert table == {key: value for _, key, value in [*updates, (0, b"new", b"on Ottla")]}
 
 
-def three_brokers(work: Path, _: Report) -> None:
+def test_three_brokers(work: Path) -> None:
     """Three brokers, of which one is behind, become one node, three nodes, and one Kafka with a dynamic quorum."""
     kafka, cluster = KafkaCluster(work / "kafka", NEWEST, 3), Cluster(work / "ottla")
     records = [(count % 6, None, b"%d" % count) for count in range(600)]
@@ -130,7 +127,7 @@ def edit(settings: Path, changes: dict[str, str | None]) -> None:
     settings.write_text("".join(f"{key}={value}\n" for key, value in lines.items() if value is not None))
 
 
-def separate_controllers(work: Path, _: Report) -> None:
+def test_separate_controllers(work: Path) -> None:
     """Broker 1 and controller 2 become one node, then what they were, and then one Kafka."""
     single = {f"{name}.replication.factor": "1" for name in ("default", "offsets.topic")}
     kafka = KafkaCluster(work, NEWEST, 2, single)
@@ -182,7 +179,7 @@ def change_quorum(kafka: KafkaCluster, *arguments: object) -> None:
     kafka.tool("kafka-metadata-quorum", "--bootstrap-server", kafka.node(1).bootstrap, *arguments)
 
 
-def old_formats(work: Path, _: Report) -> None:
+def test_old_formats(work: Path) -> None:
     """A Kafka 2.8 without topic ids is killed, with the message formats v0 and v1 in each codec."""
     kafka = KafkaCluster(work, "2.8.2", settings={"inter.broker.protocol.version": "2.7"})
     node, formats = kafka.node(1), {"v0": "0.9.0", "v1": "0.10.2"}
@@ -204,7 +201,7 @@ def old_formats(work: Path, _: Report) -> None:
         assert all(read(ottla.bootstrap, name, 1) == expected for name in formats)
 
 
-def quiet_topics(work: Path, _: Report) -> None:
+def test_quiet_topics(work: Path) -> None:
     """Kafka keeps a whole segment. The import names the unread records that retention deletes, and what keeps them."""
     kafka = KafkaCluster(work, "4.4.0")
     node = kafka.node(1)
@@ -232,7 +229,7 @@ def kill_when(command: list[str], target: Path, pattern: str, size_min: int = 0)
         process.kill()
 
 
-def interrupted(work: Path, _: Report) -> None:
+def test_interrupted(work: Path) -> None:
     """Both commands are killed at each step. No broker starts on what they leave, and a last run ends well."""
     kafka = KafkaCluster(work, NEWEST)
     node, ottla, back = kafka.node(1), successor(kafka.node(1)), work / "back"
@@ -270,10 +267,3 @@ def interrupted(work: Path, _: Report) -> None:
         raise AssertionError("Kafka has started on an unfinished export")
     run(command)
     assert dump(back) == original
-
-
-CASES = [from_kafka_4_4, from_kafka_3_9, from_zookeeper, founded_by_ottla, old_formats, killed_at_work, three_brokers,
-         separate_controllers, interrupted, quiet_topics, ten_times_the_data, ten_times_the_partitions]
-
-if __name__ == "__main__":
-    sys.exit(run_cases({case.__name__: case for case in CASES}, {}))

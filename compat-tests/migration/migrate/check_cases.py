@@ -18,11 +18,11 @@ from confluent_kafka.admin import (
 )
 from staging import Side, migrate, ottla, reported, rows
 
-from harness.cases import LIMIT_S, until
 from harness.data_incidents import UNVERIFIED
 from harness.old_kafka import KafkaCluster
-from harness.report import Report, log
+from harness.report import log
 from harness.teller import Teller
+from harness.waiting import LIMIT_S, until
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
               "super.users": "User:ANONYMOUS"}
@@ -48,7 +48,7 @@ def transaction(side: Side, topic: str, is_coordinated: bool, age_ms: int = 0) -
     return f"{topic}-0, offset 0, producer {teller.id}"
 
 
-def kafka_2_8(work: Path, _: Report) -> None:
+def test_kafka_2_8(work: Path) -> None:
     """Old formats, plugins, values from brokers, an old client, and transactions without ListTransactions."""
     builder = "principal.builder.class=org.apache.kafka.common.security.auth.DefaultPrincipalBuilder"
     reporter = "kafka.metrics.reporters=kafka.metrics.KafkaCSVMetricsReporter"
@@ -83,7 +83,7 @@ def kafka_2_8(work: Path, _: Report) -> None:
         log(migrate(1, "check", source))
 
 
-def kafka_3_9_secured(work: Path, _: Report) -> None:
+def test_kafka_3_9_secured(work: Path) -> None:
     """A login with too few rights, and then enough; users, tokens and ACLs beside a target."""
     settings = {**AUTHORIZER, "sasl.enabled.mechanisms": "SCRAM-SHA-256", "delegation.token.secret.key": "s3cret-key",
                 "listener.name.sasl_plaintext.scram-sha-256.sasl.jaas.config": f"{SCRAM};"}
@@ -156,7 +156,7 @@ def _allow(side: Side, kind: ResourceType, name: str, *operations: str) -> None:
     until("the ACLs", lambda: len(side.admin.describe_acls(made).result(LIMIT_S)) == len(acls))
 
 
-def kafka_4_4(work: Path, _: Report) -> None:
+def test_kafka_4_4(work: Path) -> None:
     """Size and time, a share group, and a transaction that hangs beside one that is only open."""
     with KafkaCluster(work, "4.4.0", settings=UNVERIFIED) as kafka:
         source = Side(kafka.bootstrap)
@@ -183,6 +183,3 @@ def kafka_4_4(work: Path, _: Report) -> None:
         kafka.tool("kafka-transactions", "--bootstrap-server", source, "abort", "--topic", "stuck", "--partition", 0,
                    "--start-offset", 0)
         migrate(0, "check", source)
-
-
-CASES = [kafka_2_8, kafka_3_9_secured, kafka_4_4]

@@ -8,9 +8,8 @@ from confluent_kafka import Producer, TopicPartition
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
 from staging import TIME_MS, Row, Side, migrate, ottla, reported, rows
 
-from harness.cases import LIMIT_S, until
 from harness.old_kafka import KafkaCluster
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 EAGER_CLEANER = {"log.cleaner.backoff.ms": "200", "log.retention.check.interval.ms": "200"}
 COMPACTED = {"cleanup.policy": "compact", "segment.ms": "100", "max.compaction.lag.ms": "100"}
@@ -22,7 +21,7 @@ def differences(report: Any) -> list[tuple[str, str, int | None, int | None]]:
     return [(one["kind"], one["topic"], one["partition"], one["offset"]) for one in report["differences"]]
 
 
-def one_record_one_gap_one_offset(work: Path, _: Report) -> None:
+def test_one_record_one_gap_one_offset(work: Path) -> None:
     """A changed record, a record that is missing in the middle, and a wrong offset of a group, each by itself."""
     with KafkaCluster(work / "kafka", "4.4.0") as kafka, ottla(work, "target", EAGER_CLEANER) as broker:
         source, target = Side(kafka.bootstrap), Side(broker.bootstrap)
@@ -77,7 +76,7 @@ def _lose_offset_40(source: Side, target: Side) -> None:
           lambda: target.admin.describe_configs([topic])[topic].result()[policy.name].value == "delete")
 
 
-def old_formats_are_compared_by_records(work: Path, _: Report) -> None:
+def test_old_formats_are_compared_by_records(work: Path) -> None:
     """Kafka 2.8 holds v1 and v0, compressed and not, and the target the same records as v2. v0 has no timestamps."""
     with KafkaCluster(work / "kafka", "2.8.2") as kafka, ottla(work, "target") as broker:
         source, target = Side(kafka.bootstrap), Side(broker.bootstrap)
@@ -94,7 +93,7 @@ def old_formats_are_compared_by_records(work: Path, _: Report) -> None:
         assert v0["difference_count"] == 1000, v0
 
 
-def a_copy_that_goes_on(work: Path, _: Report) -> None:
+def test_a_copy_that_goes_on(work: Path) -> None:
     """A copy of a data directory has the same bytes, with markers and large batches. Then each side goes on."""
     first, second = ottla(work, "source"), ottla(work, "target")
     with first:
@@ -149,6 +148,3 @@ def _fill(side: Side) -> None:
 
 def _end_of(side: Side, topic: str) -> int:
     return int(reported("check", side, "--topics", topic, "--rate", 1)["offsets"])
-
-
-CASES = [one_record_one_gap_one_offset, old_formats_are_compared_by_records, a_copy_that_goes_on]

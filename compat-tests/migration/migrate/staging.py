@@ -11,7 +11,7 @@ from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 
 # Long ago, so the topics here have no retention.
 TIME_MS = 1_700_000_000_000

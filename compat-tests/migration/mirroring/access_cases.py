@@ -10,13 +10,13 @@ from confluent_kafka.admin import AclBindingFilter
 from mirror import site, stage
 from proxy import FETCH, Proxy, Request
 from side import Commit, Side, send
-from traffic import Traffic
+from traffic import MirrorClients
 
-from harness.cases import LIMIT_S, until
 from harness.load import NOISE
-from harness.report import Report, Unavailable
+from harness.report import Unavailable
 from harness.stores import KEY, must
 from harness.volume import await_state
+from harness.waiting import LIMIT_S, until
 from harness.web import SCRAM_USER, Site, password
 
 SESSION_S = 1
@@ -24,7 +24,7 @@ SESSION_S = 1
 NO_ACLS = "acls.exclude=*\n"
 
 
-def acls_and_quotas_follow(work: Path, _: Report) -> None:
+def test_acls_and_quotas_follow(work: Path) -> None:
     """With a login that can only read. The target keeps its own, and gets neither the fence nor the mirror's quota."""
     theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
     with stage(work, theirs, ours) as (source, target, mirror):
@@ -58,7 +58,7 @@ def _writers(side: Side) -> set[str]:
     return {acl.principal.removeprefix("User:") for acl in acls.result(LIMIT_S)}
 
 
-def source_throttles(work: Path, _: Report) -> None:
+def test_source_throttles(work: Path) -> None:
     """The mirror sends no fetch before the time that the source has named."""
     proxy, not_before, early = Proxy(), [0.0], []
 
@@ -86,7 +86,7 @@ def source_throttles(work: Path, _: Report) -> None:
         assert not early
 
 
-def login_expires(work: Path, _: Report) -> None:
+def test_login_expires(work: Path) -> None:
     """The copy outlasts several sessions. With a new password it waits, until --alter brings that."""
     theirs = site(work / "source", 1, {"connections.max.reauth.ms": str(SESSION_S * 1000)}, secured=True)
     with stage(work, theirs) as (source, _target, mirror):
@@ -108,7 +108,7 @@ def login_expires(work: Path, _: Report) -> None:
         mirror.await_same("orders")
 
 
-def certificates_change(work: Path, _: Report) -> None:
+def test_certificates_change(work: Path) -> None:
     """A new one of the same authority needs nothing. One of another is refused, until --alter brings the trust."""
     theirs = site(work / "source", tls=True)
     with stage(work, theirs) as (source, target, mirror):
@@ -137,7 +137,7 @@ def _renew(secured: Site) -> None:
     secured.node().start()
 
 
-def one_topic_is_denied(work: Path, _: Report) -> None:
+def test_one_topic_is_denied(work: Path) -> None:
     """First its records, and then its name, which must not pass for a deletion. The other topic goes on."""
     theirs = site(work / "source", secured=True)
     with stage(work, theirs) as (source, target, mirror):
@@ -166,7 +166,7 @@ def one_topic_is_denied(work: Path, _: Report) -> None:
         assert target.position("billing", "denied") == 1
 
 
-def disk_is_full(work: Path, _: Report) -> None:
+def test_disk_is_full(work: Path) -> None:
     """The copy waits and says why, and goes on when there is room. The disk is a tmpfs that only the target sees."""
     if os.geteuid() != 0 or subprocess.run(["unshare", "--mount", "true"], check=False).returncode != 0:
         raise Unavailable("a small disk takes root and a mount namespace")
@@ -179,7 +179,7 @@ def disk_is_full(work: Path, _: Report) -> None:
     def resize(size: str) -> None:
         must("nsenter", "--target", node.pid, "--mount", "mount", "-o", f"remount,size={size}", disk)
 
-    with stage(work, target=ours) as (_source, _target, mirror), Traffic(mirror) as traffic:
+    with stage(work, target=ours) as (_source, _target, mirror), MirrorClients(mirror) as traffic:
         resize("900m")
         await_state(node, full=True)
         mirror.await_error("orders", "disk")
@@ -189,7 +189,3 @@ def disk_is_full(work: Path, _: Report) -> None:
         traffic.stop()
         mirror.stop()
         traffic.count()
-
-
-CASES = [acls_and_quotas_follow, source_throttles, login_expires, certificates_change, one_topic_is_denied,
-         disk_is_full]

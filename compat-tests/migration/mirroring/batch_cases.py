@@ -7,15 +7,14 @@ from mirror import site, stage
 from proxy import Proxy
 from side import send
 
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 LARGE_BYTES = 12 << 20
 # In a marker: behind length, attributes, two deltas, the key's length, its version and the high byte of its type.
 CONTROL_TYPE = RECORDS + 8
 
 
-def batch_above_every_limit(work: Path, _: Report) -> None:
+def test_batch_above_every_limit(work: Path) -> None:
     """Those of the mirror's fetch, of the topic by now, and of the target's requests and replication."""
     small = site(work / "target", 3, {"socket.request.max.bytes": "2000000", "message.max.bytes": "100000"})
     with stage(work, target=small) as (source, target, mirror):
@@ -32,7 +31,7 @@ def batch_above_every_limit(work: Path, _: Report) -> None:
         mirror.await_same("large")
 
 
-def wrong_crc(work: Path, _: Report) -> None:
+def test_wrong_crc(work: Path) -> None:
     """Damage that happens once is fetched again. Damage that stays fails the partition, behind the sound batches."""
     proxy, damaged_once = Proxy(), list[bytes]()
 
@@ -57,7 +56,7 @@ def wrong_crc(work: Path, _: Report) -> None:
         mirror.await_same("orders")
 
 
-def unknown_control_record(work: Path, _: Report) -> None:
+def test_unknown_control_record(work: Path) -> None:
     """It is stored as it is, ends no transaction, and no consumer sees it."""
     proxy = Proxy()
     with stage(work, proxy=proxy) as (source, target, mirror):
@@ -82,7 +81,7 @@ def unknown_control_record(work: Path, _: Report) -> None:
         assert target.values("orders") == ["first", "second"]
 
 
-def epoch_above_the_source(work: Path, _: Report) -> None:
+def test_epoch_above_the_source(work: Path) -> None:
     """The source's log has a later leader epoch than its metadata, as in a cluster that was rebuilt on old disks."""
     proxy = Proxy()
     with stage(work, proxy=proxy) as (source, target, mirror):
@@ -96,6 +95,3 @@ def epoch_above_the_source(work: Path, _: Report) -> None:
         target.write("orders")
         assert target.batches("orders")[0] == ahead and target.layout("orders")[0]["leader_epoch"] > 500
         assert target.values("orders") == ["value"] * 4
-
-
-CASES = [batch_above_every_limit, wrong_crc, unknown_control_record, epoch_above_the_source]

@@ -9,7 +9,6 @@ from urllib.parse import urljoin
 from mirror import site, stage
 
 from harness.broker import free_ports
-from harness.report import Report
 from harness.stores import must
 from harness.volume import ask
 from harness.web import Site, password
@@ -44,7 +43,7 @@ WRONG_SETTINGS = {
 }
 
 
-def bad_input(work: Path, _: Report) -> None:
+def test_bad_input(work: Path) -> None:
     """Each refusal names what is wrong, and changes nothing."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
@@ -73,7 +72,7 @@ def bad_input(work: Path, _: Report) -> None:
         target.write("orders")
 
 
-def orders_need_alter(work: Path, _: Report) -> None:
+def test_orders_need_alter(work: Path) -> None:
     """A user who may describe the cluster can look, and no more. One without rights cannot look."""
     with stage(work, target=site(work / "target", secured=True)) as (source, _target, mirror):
         source.create("orders")
@@ -86,7 +85,7 @@ def orders_need_alter(work: Path, _: Report) -> None:
         assert mirror.states() == {"orders": "MIRRORING"}
 
 
-def password_is_never_shown(work: Path, _: Report) -> None:
+def test_password_is_never_shown(work: Path) -> None:
     """Not in a refusal, an answer, a page, the log at its most talkative, or the dump of the metadata."""
     ours, secret = site(work / "target"), password("admin")
     node = ours.node()
@@ -127,6 +126,3 @@ def _pages(of: Site) -> dict[str, str]:
             found = re.findall(r'<a [^>]*href="([^"#:]+)["#]', pages[path])
             links += [urljoin(link, html.unescape(one)) for one in found]
     return pages
-
-
-CASES = [bad_input, orders_need_alter, password_is_never_shown]

@@ -6,11 +6,10 @@ from confluent_kafka import Consumer
 from mirror import stage
 from side import Commit, Side, done
 
-from harness.cases import until
-from harness.report import Report
+from harness.waiting import until
 
 
-def offsets_beyond_the_copy(work: Path, _: Report) -> None:
+def test_offsets_beyond_the_copy(work: Path) -> None:
     """One waits for its records. One beyond the source's own end gets none, and must not hold up the stop."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
@@ -31,7 +30,7 @@ def offsets_beyond_the_copy(work: Path, _: Report) -> None:
         assert target.position("stale", "orders") == 1000
 
 
-def group_on_both_sides(work: Path, _: Report) -> None:
+def test_group_on_both_sides(work: Path) -> None:
     """A group with a member here, and one that has read further here, hold up the stop until someone decides."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
@@ -57,7 +56,7 @@ def group_on_both_sides(work: Path, _: Report) -> None:
         active.close()
 
 
-def offsets_move_back(work: Path, _: Report) -> None:
+def test_offsets_move_back(work: Path) -> None:
     """By a reset, by a reset while the target is down, and in a group that is deleted and reads again."""
     groups = ("reset", "unseen", "deleted")
     with stage(work) as (source, target, mirror):
@@ -80,7 +79,7 @@ def offsets_move_back(work: Path, _: Report) -> None:
         assert (found := [target.position(group, "orders") for group in groups]) == [1, 2, 3], found
 
 
-def committed_epochs(work: Path, _: Report) -> None:
+def test_committed_epochs(work: Path) -> None:
     """An epoch of the source stays. One above the partition's is dropped, since a consumer would wait for it."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
@@ -108,6 +107,3 @@ def _member(side: Side, group: str, count: int) -> Consumer:
         assert not until("a record", lambda: member.poll(0.1)).error()
     member.commit(asynchronous=False)
     return member
-
-
-CASES = [offsets_beyond_the_copy, group_on_both_sides, offsets_move_back, committed_epochs]

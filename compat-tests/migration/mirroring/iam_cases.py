@@ -15,9 +15,8 @@ from mirror import site, stage
 from proxy import API_VERSIONS, Proxy, Request
 
 from harness import toolchain
-from harness.cases import LIMIT_S
-from harness.report import Report
 from harness.speaker import encode
+from harness.waiting import LIMIT_S
 
 HERE = Path(__file__).parent / "iam"
 HANDSHAKE, AUTHENTICATE = 17, 36
@@ -86,7 +85,7 @@ def url_of(token: str) -> str:
     return base64.urlsafe_b64decode(token + "==").decode().split("&User-Agent=")[0]
 
 
-def iam_messages_equal_those_of_aws(work: Path, _: Report) -> None:
+def test_iam_messages_equal_those_of_aws(work: Path) -> None:
     """Both mechanisms, with and without a session token."""
     python = toolchain.python_with("msk-signer", HERE / "requirements.txt")
     classes, proxy = toolchain.java_classes(HERE, "4.4.0"), IamProxy()
@@ -120,7 +119,7 @@ def _fields(message: str | bytes) -> Any:
     return fields
 
 
-def mirror_logs_in_with_iam(work: Path, _: Report) -> None:
+def test_mirror_logs_in_with_iam(work: Path) -> None:
     """With keys in its settings, or with those of the broker's environment. Mistakes name their setting."""
     proxy, ours = IamProxy(), site(work / "target")
     ours.node().prefix = ["env", *(f"{key}={value}" for key, value in KEYS.items())]
@@ -144,6 +143,3 @@ def mirror_logs_in_with_iam(work: Path, _: Report) -> None:
         mirror.stop()
         mirror.await_same("orders")
         assert _fields(proxy.messages[-1])["x-amz-credential"].split("/")[::2] == ["OTHER", "us-east-2", "aws4_request"]
-
-
-CASES = [iam_messages_equal_those_of_aws, mirror_logs_in_with_iam]

@@ -13,10 +13,9 @@ from proxy import Proxy
 from side import EARLIEST, Commit, Side, send
 from source_cases import swap_data
 
-from harness.cases import LIMIT_S, until
 from harness.load import NOISE
-from harness.report import Report
 from harness.stores import run
+from harness.waiting import LIMIT_S, until
 
 DAY_MS = 86_400_000
 # By API key. Redpanda before 2025 has no topic IDs; Azure Event Hubs has no ACLs, quotas or leader epochs either.
@@ -24,7 +23,7 @@ OLD_REDPANDA = {1: 11, 2: 4, 3: 8, 9: 7, 10: 3, 15: 4, 16: 3, 18: 3, 29: 2, 32: 
 EVENT_HUBS = {1: 6, 2: 2, 3: 5, 9: 3, 10: 1, 15: 1, 16: 1, 18: 3}
 
 
-def second_attempt(work: Path, _: Report) -> None:
+def test_second_attempt(work: Path) -> None:
     """An application goes back to the source, and its topic is deleted here. No stop succeeds without it."""
     with stage(work) as (source, target, mirror):
         for topic in ("orders", "other"):
@@ -53,7 +52,7 @@ def second_attempt(work: Path, _: Report) -> None:
         mirror.await_same("orders", "other")
 
 
-def address_leads_to_the_standby(work: Path, _: Report) -> None:
+def test_address_leads_to_the_standby(work: Path) -> None:
     """Both clusters have one ID, as two installations of the image do."""
     proxy, theirs, ours = Proxy(), site(work / "source", 2), site(work / "target", 2)
     with stage(work, theirs, ours, proxy) as (source, target, mirror):
@@ -75,7 +74,7 @@ def address_leads_to_the_standby(work: Path, _: Report) -> None:
         assert target.layout("orders")[0]["leader_epoch"] == epoch
 
 
-def source_without_topic_ids(work: Path, _: Report) -> None:
+def test_source_without_topic_ids(work: Path) -> None:
     """One topic is seen to be deleted, and one is replaced in a pause. Neither is joined to its successor."""
     proxy = Proxy()
     proxy.serve_only(OLD_REDPANDA)
@@ -108,7 +107,7 @@ def source_without_topic_ids(work: Path, _: Report) -> None:
         mirror.await_same(*topics)
 
 
-def source_is_restored(work: Path, _: Report) -> None:
+def test_source_is_restored(work: Path) -> None:
     """It comes back from a copy of its disk, and writes other records in an epoch that it has used before."""
     with stage(work) as (source, target, mirror):
         (node,) = source.nodes
@@ -134,7 +133,7 @@ def source_is_restored(work: Path, _: Report) -> None:
         assert target.values("orders") == ["kept"] * 7 + ["new"] * 3
 
 
-def hosted_source(work: Path, _: Report) -> None:
+def test_hosted_source(work: Path) -> None:
     """With the API versions of Event Hubs, and with a topic of MSK Connect."""
     proxy, state = Proxy(), "__amazon_msk_connect_offsets_sink"
     proxy.serve_only(EVENT_HUBS)
@@ -153,7 +152,7 @@ def hosted_source(work: Path, _: Report) -> None:
         mirror.await_same("orders", state)
 
 
-def acls_after_the_last_stop(work: Path, _: Report) -> None:
+def test_acls_after_the_last_stop(work: Path) -> None:
     """The source no longer rules them. A denial that is older than the mirror, or is for one host, is no fence."""
     theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
     with stage(work, theirs, ours) as (source, target, mirror):
@@ -193,7 +192,7 @@ def _acls(side: Side, user: str) -> list[AclBindingFilter]:
     return list(side.admin.describe_acls(chosen).result(LIMIT_S))
 
 
-def what_cannot_be_copied(work: Path, _: Report) -> None:
+def test_what_cannot_be_copied(work: Path) -> None:
     """A hidden topic, ACLs without an authorizer and a name that is taken each hold up the stop until excluded."""
     theirs = site(work / "source", secured=True)
     with stage(work, theirs) as (source, target, mirror):
@@ -220,7 +219,7 @@ def what_cannot_be_copied(work: Path, _: Report) -> None:
         assert "group behind" in migrate("compare", *sides, code=0)
 
 
-def nothing_was_copied(work: Path, _: Report) -> None:
+def test_nothing_was_copied(work: Path) -> None:
     """A stop fails if the mirror has no topics. So does a comparison after the target has lost a whole topic."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
@@ -237,7 +236,7 @@ def nothing_was_copied(work: Path, _: Report) -> None:
         assert "orders" in migrate("compare", mirror.file, mirror.site.client_properties(), "--after-stop")
 
 
-def retention_overtakes_the_first_copy(work: Path, _: Report) -> None:
+def test_retention_overtakes_the_first_copy(work: Path) -> None:
     """The mirror would have deleted those records itself, so it goes on, and says so."""
     slow = site(work / "target", 1, {"mirror.replication.throttled.rate": "100000"})
     with stage(work, target=slow) as (source, target, mirror):
@@ -250,7 +249,7 @@ def retention_overtakes_the_first_copy(work: Path, _: Report) -> None:
         mirror.await_same("orders")
 
 
-def retention_after_the_stop(work: Path, _: Report) -> None:
+def test_retention_after_the_stop(work: Path) -> None:
     """The check and the mirror name the unread records that retention will delete, and it deletes just those."""
     rarely = site(work / "source", 1, {"log.initial.task.delay.ms": str(DAY_MS)})
     often = site(work / "target", 1, {"log.retention.check.interval.ms": "100"})
@@ -277,7 +276,7 @@ def migrate(*words: object, code: int = 1) -> str:
     return str(said)
 
 
-def replication_factor(work: Path, _: Report) -> None:
+def test_replication_factor(work: Path) -> None:
     """A source that reports one replica gets this cluster's default, or what the mirror's setting says."""
     with stage(work, target=site(work / "target", 3, {"default.replication.factor": "3"})) as (source, target, mirror):
         source.create("usual")
@@ -290,7 +289,7 @@ def replication_factor(work: Path, _: Report) -> None:
         assert [len(target.layout(topic)[0]["replica_nodes"]) for topic in ("usual", "chosen")] == [3, 2]
 
 
-def settings_of_other_brokers(work: Path, _: Report) -> None:
+def test_settings_of_other_brokers(work: Path) -> None:
     """A value that asks for nothing is stored as it is. Another is rejected with the name of Ottla's setting."""
     harmless = {"redpanda.remote.write": "false", "write.caching": "false", "retention.local.target.ms": "86400000",
                 "redpanda.iceberg.mode": "disabled", "confluent.tier.enable": "False"}
@@ -306,8 +305,3 @@ def settings_of_other_brokers(work: Path, _: Report) -> None:
         old = [NewTopic("old", 1, 1, config={"message.format.version": "3.0"})]
         until("the setting takes effect", lambda: not side.admin.create_topics(old)["old"].exception(LIMIT_S))
         assert side.configs("old")["message.format.version"] == "3.0"
-
-
-CASES = [second_attempt, address_leads_to_the_standby, source_without_topic_ids, source_is_restored, hosted_source,
-         acls_after_the_last_stop, what_cannot_be_copied, retention_overtakes_the_first_copy, retention_after_the_stop,
-         replication_factor, settings_of_other_brokers, nothing_was_copied]

@@ -12,12 +12,12 @@ from log_cases import EAGER, miss_a_tombstone
 from mirror import Mirror, copy_of, site
 from side import Record, Side, done, send
 from source_cases import make_topics_again
-from traffic import Traffic
+from traffic import MirrorClients
 
-from harness.cases import LIMIT_S, until
 from harness.old_kafka import KafkaCluster
 from harness.records import BASE_MS
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 # By the number that a batch has for them. zstd came with v2.
 OLD_CODECS = ("none", "gzip", "snappy", "lz4")
@@ -25,12 +25,12 @@ FORMATS = {0: "0.9.0", 1: "0.10.2", 2: "2.8"}
 PREFERRED, UNCLEAN = 0, 1
 
 
-def kafka_2_8(work: Path, report: Report) -> None:
+def test_kafka_2_8(work: Path, report: Report) -> None:
     """One broker with ZooKeeper. It is fetched from by the names of topics."""
     _share(KafkaCluster(work / "kafka", "2.8.2"), work, report, [old_formats, make_topics_again])
 
 
-def kafka_4_4(work: Path, report: Report) -> None:
+def test_kafka_4_4(work: Path, report: Report) -> None:
     """Three brokers. The last check leaves one of them down."""
     kafka = KafkaCluster(work / "kafka", "4.4.0", 3, {**EAGER, "auto.leader.rebalance.enable": "false"})
     _share(kafka, work, report, [share_groups_go_on, thirty_elections, miss_a_tombstone, unclean_election])
@@ -124,7 +124,7 @@ def thirty_elections(mirror: Mirror) -> None:
     def epoch(side: Side) -> int:
         return side.layout("orders")[0]["leader_epoch"]
 
-    with Traffic(mirror) as traffic:
+    with MirrorClients(mirror) as traffic:
         for number in range(30):
             if number == 15:
                 traffic.await_progress()
@@ -175,6 +175,3 @@ def _elect(source: Side, topic: str, kind: int, leader: int) -> None:
         return any((it["partition_index"], it["leader_id"]) == (0, leader) for it in told["partitions"])
 
     until(f"the election of broker {leader}", is_elected)
-
-
-CASES = [kafka_2_8, kafka_4_4]

@@ -9,10 +9,10 @@ from batches import of_producer
 from mirror import NOT_ENOUGH_REPLICAS, ONLY_ON_ORDERS, Mirror, site, stage
 from proxy import Hold, Proxy, Request
 from side import Side, send
-from traffic import TOPICS, Traffic
+from traffic import TOPICS, MirrorClients
 
-from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 OTHERS = ("paused", "stopping", "stopped", "failed")
 # What a stop asks the source.
@@ -20,13 +20,13 @@ STEPS = {apis.LIST_OFFSETS, apis.DESCRIBE_CONFIGS, apis.DESCRIBE_ACLS, apis.DESC
          apis.OFFSET_FETCH, apis.LIST_CONFIG_RESOURCES}
 
 
-def target_nodes_killed(work: Path, _: Report) -> None:
+def test_target_nodes_killed(work: Path) -> None:
     """One after the other, which takes in every leader, the active controller and the broker that syncs."""
     with stage(work, target=site(work / "target", 3)) as (_source, target, mirror):
         _kill_in_every_state(mirror, target)
 
 
-def source_nodes_killed(work: Path, _: Report) -> None:
+def test_source_nodes_killed(work: Path) -> None:
     """One after the other, which takes in every leader, the coordinators and the active controller."""
     with stage(work, site(work / "source", 3)) as (source, _target, mirror):
         _kill_in_every_state(mirror, source)
@@ -38,7 +38,7 @@ def _kill_in_every_state(mirror: Mirror, victim: Side) -> None:
     for topic in OTHERS:
         source.create(topic)
         source.write(topic, 3)
-    with Traffic(mirror) as traffic:
+    with MirrorClients(mirror) as traffic:
         mirror.await_level(*OTHERS)
         target.replicate(*TOPICS, *OTHERS)
         mirror.stop("--topics", "stopped")
@@ -67,7 +67,7 @@ def _kill_in_every_state(mirror: Mirror, victim: Side) -> None:
         traffic.count()
 
 
-def target_killed_at_each_step(work: Path, report: Report) -> None:
+def test_target_killed_at_each_step(work: Path, report: Report) -> None:
     """After each start the stop begins again, and gets one request further."""
     def nth_step(holds: list[Hold]) -> Callable[[Request], bool]:
         passed, allowed = itertools.count(), len(holds)
@@ -78,7 +78,7 @@ def target_killed_at_each_step(work: Path, report: Report) -> None:
     report.figure("kills_of_the_target_in_one_stop", kills, "kills")
 
 
-def source_killed_at_each_step(work: Path, _: Report) -> None:
+def test_source_killed_at_each_step(work: Path) -> None:
     """Once while it owes the answer to each kind of request."""
     def new_kind(holds: list[Hold]) -> Callable[[Request], bool]:
         left = STEPS - {hold.held[0].key for hold in holds}
@@ -92,7 +92,7 @@ def _kill_during_a_stop(work: Path, victim: Callable[[Mirror], Side],
     """Kills while a chosen request is held, until the stop ends. Only the stop can bring the last group offsets."""
     proxy, holds = Proxy(), list[Hold]()
     with (stage(work, target=site(work / "target", 1, ONLY_ON_ORDERS), proxy=proxy) as (_, target, mirror),
-          Traffic(mirror) as traffic):
+          MirrorClients(mirror) as traffic):
         traffic.stop()
         mirror.await_level(*TOPICS)
         (node,) = victim(mirror).nodes
@@ -116,6 +116,3 @@ def _kill_during_a_stop(work: Path, victim: Callable[[Mirror], Side],
         for topic in TOPICS:
             target.write(topic)
     return len(holds)
-
-
-CASES = [target_nodes_killed, source_nodes_killed, target_killed_at_each_step, source_killed_at_each_step]

@@ -9,9 +9,8 @@ from mirror import Mirror, site, stage
 from proxy import FETCH, LIST_OFFSETS, Proxy, Request
 from side import EARLIEST, Commit, send
 
-from harness.cases import LIMIT_S, until
-from harness.report import Report
 from harness.stores import must
+from harness.waiting import LIMIT_S, until
 
 # Whatever can be compacted is, at once. A tombstone stays for the least time that a mirror takes for a break.
 COMPACTED = {"cleanup.policy": "compact", "delete.retention.ms": "1000", "segment.ms": "100",
@@ -19,7 +18,7 @@ COMPACTED = {"cleanup.policy": "compact", "delete.retention.ms": "1000", "segmen
 EAGER = {"log.cleaner.backoff.ms": "100", "log.retention.check.interval.ms": "100"}
 
 
-def overtaken_by_delete_records(work: Path, _: Report) -> None:
+def test_overtaken_by_delete_records(work: Path) -> None:
     """The new start is inside a batch. The followers of the copy begin anew with their leader."""
     with stage(work, target=site(work / "target", 3)) as (source, target, mirror):
         source.create("orders", 2)
@@ -41,7 +40,7 @@ def overtaken_by_delete_records(work: Path, _: Report) -> None:
         assert [record.offset for record in target.read("orders")] == [*range(8, 15), 0, 1]
 
 
-def overtaken_by_retention(work: Path, _: Report) -> None:
+def test_overtaken_by_retention(work: Path) -> None:
     """Twice: the second time the copy is empty, and the loss is told all the same."""
     with stage(work, site(work / "source", 1, EAGER)) as (source, target, mirror):
         source.create("orders")
@@ -61,7 +60,7 @@ def overtaken_by_retention(work: Path, _: Report) -> None:
             mirror.await_level("orders")
 
 
-def start_inside_a_batch(work: Path, _: Report) -> None:
+def test_start_inside_a_batch(work: Path) -> None:
     """The copy begins there, and follows the start although no record comes, up to the end and over a kill."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
@@ -122,7 +121,7 @@ class Stretch:
         return bytes(frame)
 
 
-def huge_offsets(work: Path, _: Report) -> None:
+def test_huge_offsets(work: Path) -> None:
     """An empty log at 10^12, and then a gap of more than 2^32 inside a transaction that is aborted."""
     proxy, stretch = Proxy(), Stretch()
     proxy.on_request, proxy.on_answer = stretch.request, stretch.answer
@@ -149,7 +148,7 @@ def huge_offsets(work: Path, _: Report) -> None:
         must(os.environ["OTTLA_BIN"], "verify", target.nodes[0].data)
 
 
-def pause_beyond_delete_retention(work: Path, _: Report) -> None:
+def test_pause_beyond_delete_retention(work: Path) -> None:
     """With Ottla's compaction."""
     with stage(work, site(work / "source", 1, EAGER)) as (_source, _target, mirror):
         miss_a_tombstone(mirror)
@@ -191,7 +190,3 @@ def miss_a_tombstone(mirror: Mirror) -> None:
     mirror.stop()
     theirs, ours = ({record.key: record for record in side.read("table")} for side in (source, target))
     assert ours == theirs and set(ours) == {b"kept", b"filler"}, (ours, theirs)
-
-
-CASES = [overtaken_by_delete_records, overtaken_by_retention, start_inside_a_batch, huge_offsets,
-         pause_beyond_delete_retention]

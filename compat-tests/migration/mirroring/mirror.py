@@ -12,7 +12,7 @@ from batches import offset_of
 from proxy import Proxy
 from side import EARLIEST, Side
 
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 REFRESH, QUIET = "mirror.metadata.refresh.interval.ms", "ottla.mirror.stop.quiet.ms"

@@ -6,20 +6,19 @@ from pathlib import Path
 from confluent_kafka import KafkaError, KafkaException, TopicCollection
 from mirror import site, stage
 from side import EARLIEST, Commit, attempt, done, send
-from traffic import Traffic
+from traffic import MirrorClients
 
-from harness.cases import until
 from harness.load import NOISE
 from harness.records import CODECS, sample
-from harness.report import Report
+from harness.waiting import until
 
 RATE = "mirror.replication.throttled.rate"
 GROUP = 32
 
 
-def copy_and_stop(work: Path, _: Report) -> None:
+def test_copy_and_stop(work: Path) -> None:
     """The whole way under load. Afterwards a new producer loses nothing."""
-    with stage(work) as (source, target, mirror), Traffic(mirror) as traffic:
+    with stage(work) as (source, target, mirror), MirrorClients(mirror) as traffic:
         traffic.stop()
         assert "2 topics STOPPED with all records" in mirror.stop()
         traffic.count()
@@ -31,7 +30,7 @@ def copy_and_stop(work: Path, _: Report) -> None:
         assert source.values("orders") == before
 
 
-def every_shape_of_record(work: Path, _: Report) -> None:
+def test_every_shape_of_record(work: Path) -> None:
     """Also with the time of the source's broker, in a topic that would compress it otherwise."""
     with stage(work) as (source, target, mirror):
         source.create("shapes", len(CODECS))
@@ -52,7 +51,7 @@ def every_shape_of_record(work: Path, _: Report) -> None:
         assert ids[0] == ids[1], ids
 
 
-def topics_and_settings_follow(work: Path, _: Report) -> None:
+def test_topics_and_settings_follow(work: Path) -> None:
     """Also a default of the source's broker, without which records would expire after the stop."""
     keeping = site(work / "source", settings={"log.retention.hours": "-1"})
     with stage(work, keeping) as (source, target, mirror):
@@ -79,7 +78,7 @@ def topics_and_settings_follow(work: Path, _: Report) -> None:
         assert target.topics() == {"orders", "later"} and not target.commits("local")
 
 
-def closed_until_the_stop(work: Path, _: Report) -> None:
+def test_closed_until_the_stop(work: Path) -> None:
     """Neither a client nor this cluster's retention changes a copy. A refused transaction can still end."""
     eager = site(work / "target", settings={"log.retention.check.interval.ms": "100"})
     with stage(work, site(work / "source", settings={"log.retention.check.interval.ms": "3600000"}), eager) as (
@@ -111,7 +110,7 @@ def closed_until_the_stop(work: Path, _: Report) -> None:
         target.write("orders", 1, 1)
 
 
-def pause_and_resume(work: Path, _: Report) -> None:
+def test_pause_and_resume(work: Path) -> None:
     """The pause holds once the command has ended, although the fetch that waits at the source names both topics."""
     with stage(work) as (source, target, mirror):
         for topic in ("paused", "running"):
@@ -129,7 +128,7 @@ def pause_and_resume(work: Path, _: Report) -> None:
         mirror.await_same("paused")
 
 
-def throttle(work: Path, _: Report) -> None:
+def test_throttle(work: Path) -> None:
     """No more is copied than the rate allows, however slow the machine. A new rate holds at once."""
     batch_bytes, rate = 10_000, 20_000
     with stage(work) as (source, target, mirror):
@@ -147,9 +146,9 @@ def throttle(work: Path, _: Report) -> None:
         mirror.await_same("orders")
 
 
-def restarts_of_either_side(work: Path, _: Report) -> None:
+def test_restarts_of_either_side(work: Path) -> None:
     """By SIGTERM and by SIGKILL. While the source is away, the lag is unknown and the time behind grows."""
-    with stage(work) as (source, target, mirror), Traffic(mirror) as traffic:
+    with stage(work) as (source, target, mirror), MirrorClients(mirror) as traffic:
         (theirs,), (ours,) = source.nodes, target.nodes
         for end in (ours.stop, ours.kill):
             end()
@@ -166,7 +165,3 @@ def restarts_of_either_side(work: Path, _: Report) -> None:
         traffic.stop()
         mirror.stop()
         traffic.count()
-
-
-CASES = [copy_and_stop, every_shape_of_record, topics_and_settings_follow, closed_until_the_stop, pause_and_resume,
-         throttle, restarts_of_either_side]

@@ -13,8 +13,8 @@ from confluent_kafka import OFFSET_BEGINNING, OFFSET_STORED, Consumer, KafkaErro
 from confluent_kafka.admin import AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewPartitions, NewTopic
 
 from harness.broker import Broker
-from harness.cases import LIMIT_S, until
 from harness.speaker import Speaker, encode
+from harness.waiting import LIMIT_S, until
 
 T = TypeVar("T")
 EARLIEST, LATEST = -2, -1

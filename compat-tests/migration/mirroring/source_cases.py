@@ -11,11 +11,10 @@ from proxy import LIST_CONFIG_RESOURCES, Hold, Proxy
 from side import Commit
 
 from harness.broker import Broker
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 
-def lost_page_cache(work: Path, _: Report) -> None:
+def test_lost_page_cache(work: Path) -> None:
     """The source comes back without its last records, and has written others there. One topic may follow it."""
     topics = ("strict", "lenient")
     with stage(work, target=site(work / "target", 3)) as (source, target, mirror):
@@ -48,7 +47,7 @@ def lost_page_cache(work: Path, _: Report) -> None:
             mirror.await_same(topic)
 
 
-def topic_made_again(work: Path, _: Report) -> None:
+def test_topic_made_again(work: Path) -> None:
     """With Ottla as the source, which the mirror fetches from by topic id."""
     with stage(work) as (_source, _target, mirror):
         make_topics_again(mirror)
@@ -89,7 +88,7 @@ def make_topics_again(mirror: Mirror) -> None:
     until("the offset in the new topic", lambda: target.position("billing", "unseen") == 2)
 
 
-def another_cluster_at_the_address(work: Path, _: Report) -> None:
+def test_another_cluster_at_the_address(work: Path) -> None:
     """It has the same topic, with more records, and a group. Nothing of it is copied, and no stop ends by it."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
@@ -116,7 +115,7 @@ def another_cluster_at_the_address(work: Path, _: Report) -> None:
         mirror.await_same("orders")
 
 
-def changes_during_the_stop(work: Path, _: Report) -> None:
+def test_changes_during_the_stop(work: Path) -> None:
     """Each comes when the stop has found the source drained, and has copied everything a last time."""
     proxy = Proxy()
 
@@ -159,6 +158,3 @@ def swap_data(node: Broker, other: Path, aside: Path) -> None:
     node.data.rename(aside)
     other.rename(node.data)
     node.start()
-
-
-CASES = [lost_page_cache, topic_made_again, another_cluster_at_the_address, changes_during_the_stop]

@@ -10,17 +10,18 @@ import time
 from pathlib import Path
 from typing import Any
 
+import pytest
 from log_cases import EAGER
 from mirror import Mirror, site, stage
 from side import EARLIEST, Commit, Side, send
 from source_cases import swap_data
-from traffic import TOPICS, Traffic, Worker, produce
+from traffic import TOPICS, MirrorClients, Worker, produce
 
 from harness import tiered
 from harness.broker import free_ports
-from harness.cases import LIMIT_S, until
 from harness.load import NOISE
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import SCRAM_USER, Site
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "migrate" / "mirroring.md"
@@ -55,7 +56,7 @@ def erase(cluster: Site, topic: str, key: str) -> None:
                   "--receipt", str(cluster.work / f"{topic}-{key}.json"))
 
 
-def copies_are_compacted(work: Path, _: Report) -> None:
+def test_copies_are_compacted(work: Path) -> None:
     """The source keeps every value, as one that compacts rarely does."""
     lazy = site(work / "source", 1, {"log.cleaner.backoff.ms": "86400000"})
     with stage(work, lazy, site(work / "target", 1, EAGER)) as (source, target, mirror):
@@ -72,7 +73,7 @@ def copies_are_compacted(work: Path, _: Report) -> None:
         assert target.read("table")[-1] == source.read("table")[-1]
 
 
-def copies_are_tiered(work: Path, _: Report) -> None:
+def test_copies_are_tiered(work: Path) -> None:
     """The copy leaves the disk, its start follows the source's, and it stays whole over a restart and the stop."""
     theirs, ours = (site(work / name, size, tiered.tier_settings(work / name))
                     for name, size in (("source", 1), ("target", 3)))
@@ -105,7 +106,7 @@ def copies_are_tiered(work: Path, _: Report) -> None:
         assert [record.offset for record in target.read("orders")] == list(range(110, 131))
 
 
-def users_and_erasures_follow(work: Path, _: Report) -> None:
+def test_users_and_erasures_follow(work: Path) -> None:
     """Both need ClusterAction. Without it a user is a notice, and an erasure holds up the stop."""
     theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
     with stage(work, theirs, ours) as (source, target, mirror):
@@ -138,7 +139,7 @@ def users_and_erasures_follow(work: Path, _: Report) -> None:
         assert len(json.loads(ours.ottla("erase", "--list", "--json"))) == 1
 
 
-def failback_guards(work: Path, _: Report) -> None:
+def test_failback_guards(work: Path) -> None:
     """The wrong direction, no file, a file that exists, a group with a member, and a replica that is away."""
     theirs = site(work / "source", 3)
     with stage(work, theirs) as (source, target, mirror):
@@ -181,7 +182,7 @@ def failback_guards(work: Path, _: Report) -> None:
         back.order("--describe")
 
 
-def commit_that_was_not_copied(work: Path, _: Report) -> None:
+def test_commit_that_was_not_copied(work: Path) -> None:
     """The standby aborts that transaction, so the file has its records, though they lie before the stop."""
     theirs = site(work / "source")
     with stage(work, theirs) as (source, _target, mirror):
@@ -206,7 +207,7 @@ def commit_that_was_not_copied(work: Path, _: Report) -> None:
         assert source.values("orders") == ["earlier", "common"]
 
 
-def topics_change_during_the_outage(work: Path, _: Report) -> None:
+def test_topics_change_during_the_outage(work: Path) -> None:
     """One grows, one is deleted and one is new. The first attempt is abandoned, and epochs pass the standby's."""
     theirs = site(work / "source")
     with stage(work, theirs) as (source, target, mirror):
@@ -230,7 +231,7 @@ def topics_change_during_the_outage(work: Path, _: Report) -> None:
         assert len(saved(work / "diverged.jsonl")) == 3
 
 
-def standby_dies_in_the_failback(work: Path, _: Report) -> None:
+def test_standby_dies_in_the_failback(work: Path) -> None:
     """The primary is opened again. The standby then saves all that it has written since the first failover."""
     theirs = site(work / "source")
     with stage(work, theirs) as (source, target, mirror):
@@ -248,7 +249,7 @@ def standby_dies_in_the_failback(work: Path, _: Report) -> None:
         assert target.values("orders") == ["common", *["diverged"] * 3, "live"]
 
 
-def primary_has_deleted_more(work: Path, _: Report) -> None:
+def test_primary_has_deleted_more(work: Path) -> None:
     """Records that the standby keeps are copied again. An ACL and a user that the primary revoked stay revoked."""
     theirs, ours = site(work / "source", 2, secured=True), site(work / "target", secured=True)
     with stage(work, theirs, ours) as (source, _target, mirror):
@@ -273,7 +274,7 @@ def primary_has_deleted_more(work: Path, _: Report) -> None:
         assert source.values("orders") == ["common"] * 3 + ["later"] * 5 and "leaver" not in theirs.ottla("users")
 
 
-def failback_after_compaction(work: Path, _: Report) -> None:
+def test_failback_after_compaction(work: Path) -> None:
     """A diverged record has replaced the value of a key at the former primary, so that partition is copied again."""
     theirs, lazy = site(work / "source", 1, EAGER), site(work / "target", 1, {"log.cleaner.backoff.ms": "86400000"})
     with stage(work, theirs, lazy) as (source, _target, mirror):
@@ -295,7 +296,7 @@ def failback_after_compaction(work: Path, _: Report) -> None:
         assert source.values("table") == ["common"]
 
 
-def failback_of_a_tiered_topic(work: Path, _: Report) -> None:
+def test_failback_of_a_tiered_topic(work: Path) -> None:
     """It keeps its tier, unless diverged records have reached that. What only this cluster has erased stays erased."""
     theirs = site(work / "source", 1, tiered.tier_settings(work / "source"))
     with stage(work, theirs) as (source, _target, mirror):
@@ -321,7 +322,7 @@ def failback_of_a_tiered_topic(work: Path, _: Report) -> None:
         assert source.ends("clean", EARLIEST) == [0]
 
 
-def logs_differ_before_the_failover(work: Path, _: Report) -> None:
+def test_logs_differ_before_the_failover(work: Path) -> None:
     """The primary was restored and has other records below the standby's stop offset. All its records are saved."""
     theirs = site(work / "source")
     with stage(work, theirs) as (source, _target, mirror):
@@ -345,7 +346,7 @@ def logs_differ_before_the_failover(work: Path, _: Report) -> None:
         assert source.values("orders") == ["common"] * 2 + ["copied"] * 3
 
 
-def erasures_across_overlapping_epochs(work: Path, _: Report) -> None:
+def test_erasures_across_overlapping_epochs(work: Path) -> None:
     """The primary's epochs pass the standby's. An erasure on either side would then remove the wrong records."""
     theirs = site(work / "source", 2)
     with stage(work, theirs) as (source, target, mirror):
@@ -377,7 +378,7 @@ def erasures_across_overlapping_epochs(work: Path, _: Report) -> None:
             assert source.values(topic) == ["returned"]
 
 
-def acl_of_both_clusters_is_revoked(work: Path, _: Report) -> None:
+def test_acl_of_both_clusters_is_revoked(work: Path) -> None:
     """The mirror has not created it. Its deletion at the standby follows all the same."""
     theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
     with stage(work, theirs, ours) as (source, _target, mirror):
@@ -439,7 +440,7 @@ def _runbook(work: Path, stored_mb: int) -> int:
         primary.allow("leaver", "READ", "TOPIC")
         primary.ottla("users", "create", "leaver", given=b"a-password\n")
         ids = [register(primary, "common")]
-        with Traffic(mirror) as traffic:
+        with MirrorClients(mirror) as traffic:
             mirror.await_level("archive", "people", "_schemas")
             standby.registry().post("/subjects/s/versions", {"schema": '"int"'}).refused(42205, "is a mirror")
             until("the user", lambda: "leaver" in standby.ottla("users"))
@@ -495,22 +496,15 @@ def _runbook(work: Path, stored_mb: int) -> int:
         return int(copied)
 
 
-def failover_and_failback(work: Path, _: Report) -> None:
+def test_failover_and_failback(work: Path) -> None:
     """The runbook as printed, under load, with schemas, a compacted topic and an erasure in between."""
     assert _runbook(work, 5) < 5_000_000
 
 
-def ten_times_the_data(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_ten_times_the_data(work: Path, report: Report) -> None:
     """The failback copies at most half as much again."""
     small, large = (_runbook(work / str(size), size) for size in (20, 200))
     for name, copied in (("20-MB", small), ("200-MB", large)):
         report.figure(f"failback-with-{name}", copied, "B")
     assert 1_000_000 < large <= 1.5 * small, (small, large)
-
-
-CASES = [copies_are_compacted, copies_are_tiered, users_and_erasures_follow, failback_guards,
-         commit_that_was_not_copied, topics_change_during_the_outage, standby_dies_in_the_failback,
-         primary_has_deleted_more, failback_after_compaction, failback_of_a_tiered_topic,
-         logs_differ_before_the_failover, erasures_across_overlapping_epochs, acl_of_both_clusters_is_revoked,
-         failover_and_failback]
-FULL = [ten_times_the_data]

@@ -7,17 +7,16 @@ from confluent_kafka import Consumer, TopicPartition
 from mirror import NOT_ENOUGH_REPLICAS, site, stage
 from proxy import WRITE_MARKERS, Proxy
 from side import Commit, send
-from traffic import PLACES, Traffic
+from traffic import PLACES, MirrorClients
 
-from harness.cases import LIMIT_S, until
-from harness.report import Report
 from harness.volume import ask
+from harness.waiting import LIMIT_S, until
 
 IDEMPOTENT = {"enable.idempotence": True}
 DISTANCE = 1 << 40
 
 
-def new_producers_lose_nothing(work: Path, _: Report) -> None:
+def test_new_producers_lose_nothing(work: Path) -> None:
     """The log knows the first id of a new cluster, and the first of one that was itself filled by a mirror."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
@@ -33,7 +32,7 @@ def new_producers_lose_nothing(work: Path, _: Report) -> None:
         assert producer_of(target.batches("orders")[-1]) >= 2 * DISTANCE
 
 
-def ids_given_before_the_mirror(work: Path, _: Report) -> None:
+def test_ids_given_before_the_mirror(work: Path) -> None:
     """The source has used the ids of two producers of the target: one with the same sequences, one in a later epoch."""
     with stage(work, target=site(work / "target", 3)) as (source, target, mirror):
         target.create("own")
@@ -67,7 +66,7 @@ def ids_given_before_the_mirror(work: Path, _: Report) -> None:
         assert set(map(producer_of, target.batches("orders", 1))) == set(ids)
 
 
-def retry_of_what_the_source_stored(work: Path, _: Report) -> None:
+def test_retry_of_what_the_source_stored(work: Path) -> None:
     """A producer whose answer was lost sends its batch to the target. It is told the old offset, and goes on."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
@@ -82,7 +81,7 @@ def retry_of_what_the_source_stored(work: Path, _: Report) -> None:
         assert target.values("orders") == [*"abcx"]
 
 
-def open_transactions_hold_the_stop(work: Path, _: Report) -> None:
+def test_open_transactions_hold_the_stop(work: Path) -> None:
     """First one with records, then one with only a group's offset. A producer that came early waits, and is served."""
     with stage(work) as (source, target, mirror):
         source.create("orders")
@@ -113,7 +112,7 @@ def open_transactions_hold_the_stop(work: Path, _: Report) -> None:
         assert target.position("billing", "orders") == 2
 
 
-def prepared_transaction_holds_the_stop(work: Path, _: Report) -> None:
+def test_prepared_transaction_holds_the_stop(work: Path) -> None:
     """Its commit is acknowledged, and only the partition on its coordinator's node has the marker."""
     proxy = Proxy()
     with stage(work, site(work / "source", 3), proxy=proxy) as (source, target, mirror):
@@ -132,7 +131,7 @@ def prepared_transaction_holds_the_stop(work: Path, _: Report) -> None:
         assert target.values("orders") == ["value"] * 3
 
 
-def late_records_raise_the_alarm(work: Path, _: Report) -> None:
+def test_late_records_raise_the_alarm(work: Path) -> None:
     """Also in a partition that is new, over a kill, and while the stop of another topic waits."""
     with stage(work) as (source, target, mirror):
         for topic in ("orders", "held"):
@@ -161,7 +160,7 @@ def late_records_raise_the_alarm(work: Path, _: Report) -> None:
         assert target.values("orders") == ["value"] * 5 + ["own"] * 4
 
 
-def some_topics_stop_alone(work: Path, _: Report) -> None:
+def test_some_topics_stop_alone(work: Path) -> None:
     """A topic that cannot be copied holds up the stop of all, and not that of another topic."""
     with stage(work) as (source, target, mirror):
         for topic in ("orders", "payments", "taken"):
@@ -181,14 +180,14 @@ def some_topics_stop_alone(work: Path, _: Report) -> None:
         assert target.ends("taken") == [0]
 
 
-def standby_takes_over(work: Path, _: Report) -> None:
+def test_standby_takes_over(work: Path) -> None:
     """The source dies under load, with an open transaction, and with a group that is beyond a copy."""
     with stage(work) as (source, target, mirror):
         source.create("behind")
         source.write("behind", 2)
         transaction = source.transaction("open")
         send(transaction, "behind", ["open"])
-        with Traffic(mirror) as traffic:
+        with MirrorClients(mirror) as traffic:
             mirror.await_level("behind")
             mirror.pause("behind")
             source.write("behind", 5)
@@ -213,8 +212,3 @@ def standby_takes_over(work: Path, _: Report) -> None:
         target.write("behind", value="own")
         assert target.values("behind") == ["value", "value", "own"]
         until("the rest", lambda: "behind-0: the forced cutover left offsets 3 to 7" in mirror.order("--describe"))
-
-
-CASES = [new_producers_lose_nothing, ids_given_before_the_mirror, retry_of_what_the_source_stored,
-         open_transactions_hold_the_stop, prepared_transaction_holds_the_stop, late_records_raise_the_alarm,
-         some_topics_stop_alone, standby_takes_over]

@@ -12,7 +12,7 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, Message
 from mirror import Mirror
 from side import Side
 
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 
 TOPICS = {"orders": 3, "payments": 2}
 # By partition first, so that a transaction spans both topics.
@@ -61,7 +61,7 @@ class Worker(threading.Thread):
         self.await_that("its end", lambda: not self.is_alive())
 
 
-class Traffic:
+class MirrorClients:
     """Creates the topics, starts the mirror, and runs the clients until `stop` or the end of the block."""
 
     def __init__(self, mirror: Mirror) -> None:
@@ -73,7 +73,7 @@ class Traffic:
         self.movers = Worker("movers", mirror.source, _consume)
         self.workers = [*self.producers, self.movers]
 
-    def __enter__(self) -> "Traffic":
+    def __enter__(self) -> "MirrorClients":
         try:
             self.await_progress()
             self.mirror.start()

@@ -10,11 +10,11 @@ from pathlib import Path
 from runbook import PAGE, Operator, password, printed
 from shop import Shop, opened
 
-from harness.cases import until
 from harness.cluster import CLUSTER_ID, Cluster
 from harness.old_kafka import KafkaCluster
 from harness.report import Report
 from harness.stores import NODE, Stores
+from harness.waiting import until
 
 # A default of the source's brokers, which the copies must get as a setting of their own.
 FOR_EVER = {"log.retention.hours": "-1"}
@@ -116,7 +116,7 @@ def moved(report: Report, kafka: KafkaCluster, ottla: Cluster, state: str) -> It
     assert not any(node.panics for node in ottla.nodes), "a node of Ottla has panicked"
 
 
-def from_kafka_2_8(work: Path, report: Report) -> None:
+def test_from_kafka_2_8(work: Path, report: Report) -> None:
     """With ZooKeeper. Streams loses its state directory, and restores its store from the copy of the changelog."""
     kafka, ottla = KafkaCluster(work / "kafka", "2.8.2", settings=FOR_EVER), Cluster(work / "ottla", 1, ONE_NODE)
     with moved(report, kafka, ottla, state="new-state") as move:
@@ -125,7 +125,7 @@ def from_kafka_2_8(work: Path, report: Report) -> None:
         move.audit("shop-ottla.properties")
 
 
-def from_kafka_3_9_secured(work: Path, report: Report) -> None:
+def test_from_kafka_3_9_secured(work: Path, report: Report) -> None:
     """Three brokers to three nodes, all with TLS, SCRAM and ACLs. The mirror has only the rights of the page."""
     stores = Stores(work / "stores")
     shutil.copy(stores.folder / "ca.pem", work)
@@ -157,7 +157,7 @@ def from_kafka_3_9_secured(work: Path, report: Report) -> None:
         move.audit("shop-ottla.properties")
 
 
-def from_kafka_4_4_and_back(work: Path, report: Report) -> None:
+def test_from_kafka_4_4_and_back(work: Path, report: Report) -> None:
     """The clients move twice: by the mirror to Ottla, and by an export to Kafka again."""
     kafka, ottla = KafkaCluster(work / "kafka", "4.4.0", settings=FOR_EVER), Cluster(work / "ottla", 1, ONE_NODE)
     node, back = kafka.node(1), work / "back"
@@ -180,11 +180,8 @@ def from_kafka_4_4_and_back(work: Path, report: Report) -> None:
         move.audit("shop-kafka.properties")
 
 
-def import_as_tested(*_: object) -> None:
+def test_import_as_tested() -> None:
     """The commands of the import are those that the suite `import` runs."""
     tested = PAGE.with_name("import-export.md").read_text().splitlines()
     untested = [line for line in printed("Import the directories").splitlines() if line not in tested]
     assert not untested, untested
-
-
-CASES = [import_as_tested, from_kafka_2_8, from_kafka_3_9_secured, from_kafka_4_4_and_back]

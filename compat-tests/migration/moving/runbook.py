@@ -8,8 +8,8 @@ import time
 from collections.abc import Mapping
 from pathlib import Path
 
-from harness.cases import LIMIT_S
 from harness.report import log
+from harness.waiting import LIMIT_S
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "migrate" / "moving-from-kafka.md"
 

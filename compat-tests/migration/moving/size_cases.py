@@ -3,7 +3,6 @@
 import json
 import os
 import shutil
-import sys
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -14,7 +13,6 @@ from harness.gauges import peak_memory_bytes
 from harness.report import Report
 from harness.stores import must
 
-IS_FULL = "--full" in sys.argv
 RECORD_BYTES = 1000
 # Time on the processor is judged, because it hardly depends on what else the machine does. A fifth is for noise.
 RATIO_MAX = 12
@@ -69,14 +67,11 @@ def compare(work: Path, report: Report, *sizes: tuple[int, int]) -> None:
     assert large.cpu_s <= RATIO_MAX * small.cpu_s and large.memory_bytes <= MEMORY_BYTES, f"{small}, then {large}"
 
 
-def ten_times_the_data(work: Path, report: Report) -> None:
-    size = 300_000_000 if IS_FULL else 50_000_000
+def test_ten_times_the_data(work: Path, report: Report, is_full: bool) -> None:
+    size = 300_000_000 if is_full else 50_000_000
     compare(work, report, (4, size), (4, 10 * size))
 
 
-def ten_times_the_partitions(work: Path, report: Report) -> None:
-    count = 1000 if IS_FULL else 200
+def test_ten_times_the_partitions(work: Path, report: Report, is_full: bool) -> None:
+    count = 1000 if is_full else 200
     compare(work, report, *((partitions, partitions * 5 * RECORD_BYTES) for partitions in (count, 10 * count)))
-
-
-CASES = [ten_times_the_data, ten_times_the_partitions]

@@ -6,9 +6,9 @@ from drains import MB, await_empty, await_reported
 from fleet import Fleet, expect
 from growth import PAIRS, THREE
 from layout import Layout, assignment, await_layout, current, held_by, is_in_sync, look, moving, uneven, watching
-from traffic import BALLAST, TOPICS, Traffic
+from traffic import BALLAST, TOPICS, ClientProcesses
 
-from harness.cases import until
+from harness.waiting import until
 
 CONTINUOUS = {"ottla.balance.enable": "true"}
 FOUR = (1, 2, 3, 4)
@@ -17,11 +17,11 @@ REPLICATED = {name: shape for name, shape in TOPICS.items() if shape[1] > 1}
 JOINED_S = 15
 
 
-def fills_a_new_broker(fleet: Fleet) -> None:
+def test_fills_a_new_broker(fleet: Fleet) -> None:
     """The setting is in every node's file. A topic that a user has reassigned meanwhile stays where it is."""
     fleet.configure(CONTINUOUS)
     fleet.start(*THREE)
-    with Traffic(fleet) as traffic:
+    with ClientProcesses(fleet) as traffic:
         traffic.add_ballast(PAIRS, MB)
         pinned = {(BALLAST, index): [1, 2] for index in range(len(PAIRS))}
         fleet.reassign("--execute", pinned)
@@ -34,10 +34,10 @@ def fills_a_new_broker(fleet: Fleet) -> None:
             expect(BALLAST in (said := fleet.ottla("balance --status")), said)
 
 
-def rests_during_a_restart(fleet: Fleet) -> None:
+def test_rests_during_a_restart(fleet: Fleet) -> None:
     """While broker 2 is down, the new broker gets nothing, and nothing of broker 2 is replaced."""
     fleet.start(*THREE)
-    with Traffic(fleet, {"triple": TOPICS["triple"]}) as traffic:
+    with ClientProcesses(fleet, {"triple": TOPICS["triple"]}) as traffic:
         before = current(fleet)
         fleet.node(2).stop()
         fleet.start(4)
@@ -51,11 +51,11 @@ def rests_during_a_restart(fleet: Fleet) -> None:
         await_layout(fleet, "all topics are even", lambda now: is_at_rest(now, before) and not uneven(now, FOUR))
 
 
-def replaces_a_gone_broker(fleet: Fleet) -> None:
+def test_replaces_a_gone_broker(fleet: Fleet) -> None:
     """Every partition gets its number of replicas back. When the broker returns after all, it is filled again."""
     fleet.configure({**CONTINUOUS, "ottla.balance.broker.gone.ms": "5000"})
     fleet.start(*FOUR)
-    with Traffic(fleet, REPLICATED):
+    with ClientProcesses(fleet, REPLICATED):
         before = current(fleet)
         expect(held_by(before, 4), before)
         fleet.node(4).kill()
@@ -65,11 +65,11 @@ def replaces_a_gone_broker(fleet: Fleet) -> None:
         await_layout(fleet, "even on four", lambda now: is_at_rest(now, before) and not uneven(now, FOUR))
 
 
-def relieves_a_full_disk(fleet: Fleet) -> None:
+def test_relieves_a_full_disk(fleet: Fleet) -> None:
     """Broker 4 has 24 MB of replicas when its disk shrinks to 48 MB, of which they may take 40 %."""
     fleet.give_small_disk(4, 500 * MB)
     fleet.start(*FOUR)
-    with Traffic(fleet) as traffic:
+    with ClientProcesses(fleet) as traffic:
         traffic.add_ballast([[1], [2], [3], [4]] * 6, 4 * MB)
         await_reported(fleet, 24 * 4 * MB)
         fleet.ottla("balance --wait")
@@ -81,10 +81,10 @@ def relieves_a_full_disk(fleet: Fleet) -> None:
             expect(any(topic == BALLAST for topic, _ in held_by(layout, 4)), "it has given up all of the ballast")
 
 
-def leaders_return(fleet: Fleet) -> None:
+def test_leaders_return(fleet: Fleet) -> None:
     """After a stop and after a kill, with the timer for preferred leaders set to an hour."""
     fleet.start(*THREE)
-    with Traffic(fleet, {"triple": TOPICS["triple"]}):
+    with ClientProcesses(fleet, {"triple": TOPICS["triple"]}):
         for name, node in (("stop", fleet.node(2)), ("kill", fleet.node(3))):
             getattr(node, name)()
             await_layout(fleet, "the others lead", lambda now: all(each.leader != node.number for each in now.values()))
@@ -97,6 +97,3 @@ def leaders_return(fleet: Fleet) -> None:
 def is_at_rest(layout: Layout, before: Layout) -> bool:
     """True if no partition moves, and all are in sync."""
     return not moving(layout, before) and is_in_sync(layout)
-
-
-CASES = [fills_a_new_broker, rests_during_a_restart, replaces_a_gone_broker, relieves_a_full_disk, leaders_return]

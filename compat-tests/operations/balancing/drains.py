@@ -6,21 +6,22 @@ from confluent_kafka.admin import NewTopic
 from fleet import Fleet, expect
 from growth import FAST, PAIRS, THREE
 from layout import Layout, assignment, await_layout, current, expect_even, held_by, look, moving, watching
-from traffic import BALLAST, TOPICS, Traffic, create
+from traffic import BALLAST, TOPICS, ClientProcesses, create
+from variants import plain_only, secured_only
 
-from harness.cases import LIMIT_S, until
 from harness.gauges import metrics
 from harness.volume import ask
+from harness.waiting import LIMIT_S, until
 
 MB = 1_000_000
 # With it, a partition of 1 MB does not arrive while a case runs.
 STANDSTILL = 1024
 
 
-def too_few_brokers(fleet: Fleet) -> None:
+def test_too_few_brokers(fleet: Fleet) -> None:
     """Three replicas cannot be on two brokers. The drain goes on by itself when a fourth joins."""
     fleet.start(*THREE)
-    with Traffic(fleet), watching(fleet) as watch:
+    with ClientProcesses(fleet), watching(fleet) as watch:
         expect_stuck(fleet, "drain 3 --dry-run", "too few brokers")
         expect(assignment(current(fleet)) == assignment(watch.before), "a dry run has moved replicas")
         expect_stuck(fleet, "drain 3 --wait", "too few brokers", "stays active")
@@ -30,12 +31,12 @@ def too_few_brokers(fleet: Fleet) -> None:
         await_empty(fleet, 3)
 
 
-def racks(fleet: Fleet) -> None:
+def test_racks(fleet: Fleet) -> None:
     """The only free broker is in a rack that has a replica already. The drain goes on when one joins the same rack."""
     for number, rack in enumerate("abcac", 1):
         fleet.node(number).settings["broker.rack"] = rack
     fleet.start(1, 2, 3, 4)
-    with Traffic(fleet), watching(fleet):
+    with ClientProcesses(fleet), watching(fleet):
         expect_stuck(fleet, "drain 3 --wait", "fewer racks")
         fleet.start(5)
         for place, partition in await_empty(fleet, 3).items():
@@ -43,11 +44,11 @@ def racks(fleet: Fleet) -> None:
             expect(len(used) == len(partition.replicas), f"{place} has two replicas in one rack: {partition}")
 
 
-def room(fleet: Fleet) -> None:
+def test_room(fleet: Fleet) -> None:
     """The only free broker has a disk for a part of the replicas. The drain goes on when that has grown."""
     fleet.give_small_disk(4, 32 * MB)
     fleet.start(*THREE)
-    with Traffic(fleet) as traffic:
+    with ClientProcesses(fleet) as traffic:
         traffic.add_ballast([[1, 2, 3]] * 10, 4 * MB)
         fleet.start(4)
         await_reported(fleet, 3 * 10 * 4 * MB)
@@ -59,10 +60,10 @@ def room(fleet: Fleet) -> None:
             await_empty(fleet, 3)
 
 
-def cancelled(fleet: Fleet) -> None:
+def test_cancelled(fleet: Fleet) -> None:
     """The moves under way are undone, a command that waits is told, and the broker takes new replicas again."""
     fleet.start(1, 2, 3, 4)
-    with Traffic(fleet) as traffic:
+    with ClientProcesses(fleet) as traffic:
         traffic.add_ballast([[4, 1], [2, 4]], 2 * MB)
         with watching(fleet) as watch:
             waiting = fleet.begin(f"drain 4 --remove --throttle {STANDSTILL}")
@@ -76,10 +77,10 @@ def cancelled(fleet: Fleet) -> None:
         expect(any(topic == "later" for topic, _ in held_by(current(fleet), 4)), "broker 4 takes no new replica")
 
 
-def dead_broker(fleet: Fleet) -> None:
+def test_dead_broker(fleet: Fleet) -> None:
     """Its replicas are copied from the others. A partition that it alone had holds the drain up until it is deleted."""
     fleet.start(1, 2, 3, 4)
-    with Traffic(fleet, {name: shape for name, shape in TOPICS.items() if name != "single"}):
+    with ClientProcesses(fleet, {name: shape for name, shape in TOPICS.items() if name != "single"}):
         before = current(fleet)
         create(fleet, [NewTopic("lone", 1, replica_assignment=[[4]])])
         fleet.node(4).kill()
@@ -92,14 +93,15 @@ def dead_broker(fleet: Fleet) -> None:
         fleet.ottla("drain 4 --remove")  # a script may run it again
 
 
-def voters_removed(fleet: Fleet) -> None:
+@plain_only
+def test_voters_removed(fleet: Fleet) -> None:
     """Of five voters, the active controller and another leave. With auto-join on, they do not come back."""
     fleet.cluster.dynamic = True
     founders = fleet.cluster.voters
     fleet.configure({"process.roles": "broker,controller", "controller.quorum.auto.join.enable": "true",
                      "ottla.initial.controllers": founders})
     fleet.start(*THREE)
-    with Traffic(fleet, with_java=True) as traffic, watching(fleet) as watch:
+    with ClientProcesses(fleet, with_java=True) as traffic, watching(fleet) as watch:
         fleet.start(4, 5)
         until("five voters", lambda: len(fleet.voters()) == 5)
         fleet.ottla("balance --wait")
@@ -116,7 +118,8 @@ def voters_removed(fleet: Fleet) -> None:
             expect(node.stop() == 0, node.log_tail(5))
 
 
-def static_voter_refused(fleet: Fleet) -> None:
+@plain_only
+def test_static_voter_refused(fleet: Fleet) -> None:
     """A voter of a static quorum cannot be removed, so nothing is moved for it."""
     fleet.start(1, 2, 3, 4)
     create(fleet, [NewTopic("orders", 3, replica_assignment=PAIRS)])
@@ -126,7 +129,8 @@ def static_voter_refused(fleet: Fleet) -> None:
     expect(assignment(current(fleet)) == assignment(before), look(fleet))
 
 
-def rights(fleet: Fleet) -> None:
+@secured_only
+def test_rights(fleet: Fleet) -> None:
     """A user without rights on the cluster sees no plan, and gives no order."""
     fleet.start(*THREE)
     create(fleet, [NewTopic("orders", 3, replica_assignment=PAIRS)])
@@ -158,6 +162,3 @@ def await_reported(fleet: Fleet, log_bytes: int) -> None:
 def await_empty(fleet: Fleet, broker: int) -> Layout:
     """Waits until a broker has no replica."""
     return await_layout(fleet, f"broker {broker} is empty", lambda now: not held_by(now, broker))
-
-
-CASES = [too_few_brokers, racks, room, cancelled, dead_broker, voters_removed, static_voter_refused]

@@ -21,11 +21,11 @@ from confluent_kafka.admin import (
     ResourceType,
 )
 
-from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster, Node
 from harness.gauges import metrics
 from harness.report import Report, Unavailable
 from harness.stores import NODE, Stores
+from harness.waiting import LIMIT_S, until
 
 COMMAND_LIMIT_S = 900
 # Kafka's default for the lag: on a busy machine no replica leaves the ISR by itself. No leader returns by the timer.

@@ -1,8 +1,10 @@
 """Clusters grow and shrink under load, with one command each."""
 
+import pytest
 from fleet import Command, Fleet, expect
 from layout import Layout, Watch, await_layout, current, expect_even, held_by, is_in_sync, moving, watching
-from traffic import BALLAST, TOPICS, Traffic
+from traffic import BALLAST, TOPICS, ClientProcesses
+from variants import always_both, plain_only
 
 THREE, FIVE = (1, 2, 3), (1, 2, 3, 4, 5)
 KAFKAS_INTERNAL_TOPICS = {"offsets.topic.num.partitions": "50", "transaction.state.log.num.partitions": "50"}
@@ -11,10 +13,10 @@ SLOW, FAST = 150_000, 50_000_000
 PAIRS = [[1, 2], [2, 3], [3, 1]]
 
 
-def one_more_and_one_less(fleet: Fleet) -> None:
+def test_one_more_and_one_less(fleet: Fleet) -> None:
     """The quick case: a fourth broker is filled, drained and removed."""
     fleet.start(*THREE)
-    with Traffic(fleet), watching(fleet) as watch:
+    with ClientProcesses(fleet), watching(fleet) as watch:
         fleet.start(4)
         fleet.ottla("balance --wait")
         expect_even(fleet, (1, 2, 3, 4), watch.before)
@@ -22,11 +24,16 @@ def one_more_and_one_less(fleet: Fleet) -> None:
         expect_removed(fleet, watch.before, 4)
 
 
-def three_five_three(fleet: Fleet, topics: dict[str, tuple[int, int]] = TOPICS) -> None:
+@always_both
+def test_three_five_three(fleet: Fleet) -> None:
     """Both libraries, and internal topics of Kafka's size."""
+    grow_and_shrink(fleet, TOPICS)
+
+
+def grow_and_shrink(fleet: Fleet, topics: dict[str, tuple[int, int]]) -> None:
     fleet.configure(KAFKAS_INTERNAL_TOPICS)
     fleet.start(*THREE)
-    with Traffic(fleet, topics, with_java=True) as traffic:
+    with ClientProcesses(fleet, topics, with_java=True) as traffic:
         traffic.add_ballast(PAIRS * 3, 1_000_000)
         with watching(fleet) as watch:
             expect({"__consumer_offsets", "__transaction_state"} <= {topic for topic, _ in watch.before}, watch.before)
@@ -40,11 +47,12 @@ def three_five_three(fleet: Fleet, topics: dict[str, tuple[int, int]] = TOPICS) 
             expect_removed(fleet, watch.before, 4, 5)
 
 
-def with_kills(fleet: Fleet) -> None:
+@always_both
+def test_with_kills(fleet: Fleet) -> None:
     """The same; half-way through each command, the active controller and a moving broker are killed."""
     fleet.configure(KAFKAS_INTERNAL_TOPICS)
     fleet.start(*THREE)
-    with Traffic(fleet, with_java=True) as traffic:
+    with ClientProcesses(fleet, with_java=True) as traffic:
         traffic.add_ballast(PAIRS * 3, 3_000_000)
         fleet.start(4, 5)
         with watching(fleet) as watch:
@@ -56,7 +64,8 @@ def with_kills(fleet: Fleet) -> None:
             expect_removed(fleet, watch.before, 4, 5)
 
 
-def one_into_three(fleet: Fleet) -> None:
+@plain_only
+def test_one_into_three(fleet: Fleet) -> None:
     """Every partition of a single node gets three replicas, internal ones too."""
     fleet.cluster.voting = [fleet.node(1)]
     for number in (2, 3):
@@ -64,7 +73,7 @@ def one_into_three(fleet: Fleet) -> None:
     fleet.configure(dict.fromkeys(["offsets.topic.replication.factor", "transaction.state.log.replication.factor",
                                    "transaction.state.log.min.isr", "min.insync.replicas"], "1"))
     fleet.start(1)
-    with Traffic(fleet, {"orders": (7, 1), "clicks": (3, 1)}, with_java=True):
+    with ClientProcesses(fleet, {"orders": (7, 1), "clicks": (3, 1)}, with_java=True):
         fleet.start(2, 3)
         fleet.ottla("balance --replication-factor 3 --wait")
         lacking = {place: each for place, each in current(fleet).items() if sorted(each.isr) != [1, 2, 3]}
@@ -74,10 +83,12 @@ def one_into_three(fleet: Fleet) -> None:
         expect(max(led) - min(led) <= 1, f"leaders: {led}")
 
 
-def ten_times_the_size(fleet: Fleet) -> None:
+@pytest.mark.on_request
+@plain_only
+def test_ten_times_the_size(fleet: Fleet) -> None:
     """3,120 partitions in 36 topics."""
-    three_five_three(fleet, {f"{name}-{copy}": (partitions * 10, replicas)
-                             for name, (partitions, replicas) in TOPICS.items() for copy in range(12)})
+    grow_and_shrink(fleet, {f"{name}-{copy}": (partitions * 10, replicas)
+                            for name, (partitions, replicas) in TOPICS.items() for copy in range(12)})
 
 
 def kill_half_way(fleet: Fleet, watch: Watch, command: Command) -> None:
@@ -112,6 +123,3 @@ def expect_removed(fleet: Fleet, before: Layout, *numbers: int) -> None:
     for number in numbers:
         expect(fleet.node(number).alive(), f"broker {number} has ended by itself")
         expect(fleet.node(number).stop() == 0, fleet.node(number).log_tail(5))
-
-
-CASES = [one_more_and_one_less, three_five_three, with_kills, one_into_three]

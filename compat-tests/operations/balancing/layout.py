@@ -12,7 +12,7 @@ from confluent_kafka import KafkaException
 from confluent_kafka.admin import NewTopic
 from fleet import Fleet, expect
 
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 
 MARKER = "marker-"
 MOVES_MAX = 10  # the default of ottla.balance.moves.max

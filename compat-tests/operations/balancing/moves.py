@@ -7,17 +7,17 @@ from drains import MB, STANDSTILL, await_empty
 from fleet import Fleet, expect
 from growth import FAST, PAIRS, THREE, THROTTLE
 from layout import Place, await_layout, current, expect_even, held_by, look, moving, watching
-from traffic import BALLAST, BALLAST_RECORD_BYTES, Traffic
+from traffic import BALLAST, BALLAST_RECORD_BYTES, ClientProcesses
 
-from harness.cases import until
+from harness.waiting import until
 
 FIRST = (BALLAST, 0)
 
 
-def kafkas_tool(fleet: Fleet) -> None:
+def test_kafkas_tool(fleet: Fleet) -> None:
     """It lists the moves and cancels them, which ends the run. The next run completes."""
     fleet.start(*THREE)
-    with Traffic(fleet) as traffic:
+    with ClientProcesses(fleet) as traffic:
         traffic.add_ballast(PAIRS * 2, 2 * MB)
         with watching(fleet) as watch:
             fleet.start(4)
@@ -35,10 +35,10 @@ def kafkas_tool(fleet: Fleet) -> None:
             expect(not listed(fleet), "a move is left")
 
 
-def users_reassignment(fleet: Fleet) -> None:
+def test_users_reassignment(fleet: Fleet) -> None:
     """A drain waits for a user's move onto the very broker, and moves that replica when it has arrived."""
     fleet.start(1, 2, 3, 4)
-    with Traffic(fleet) as traffic:
+    with ClientProcesses(fleet) as traffic:
         traffic.add_ballast([[1, 2]], 5 * MB)
         with watching(fleet, users_moves=1):
             fleet.reassign(f"--execute --throttle {STANDSTILL}", {FIRST: [1, 4]})
@@ -54,11 +54,11 @@ def users_reassignment(fleet: Fleet) -> None:
             expect(not held_by(current(fleet), 4), look(fleet))
 
 
-def throttle_holds(fleet: Fleet) -> None:
+def test_throttle_holds(fleet: Fleet) -> None:
     """One broker receives from three. A busy machine only makes the copies slower, so the least time is judged."""
     rate, partitions, size = MB, 6, 3 * MB
     fleet.start(*THREE)
-    with Traffic(fleet) as traffic:
+    with ClientProcesses(fleet) as traffic:
         traffic.add_ballast([[1, 2, 3], [2, 3, 1], [3, 1, 2]] * (partitions // 3), size)
         fleet.start(4)
         began = time.monotonic()
@@ -70,10 +70,10 @@ def throttle_holds(fleet: Fleet) -> None:
         expect("throttled" not in settings, settings)
 
 
-def written_faster_than_the_throttle(fleet: Fleet) -> None:
+def test_written_faster_than_the_throttle(fleet: Fleet) -> None:
     """A partition arrives although its producer writes on, as fast as it can, beside a throttle of 100 KB a second."""
     fleet.start(1, 2, 3, 4)
-    with Traffic(fleet) as traffic:
+    with ClientProcesses(fleet) as traffic:
         traffic.add_ballast([[1, 2, 4]], MB)
         with watching(fleet):
             began, waiting = time.monotonic(), fleet.begin("drain 4 --wait --throttle 100000")
@@ -88,10 +88,10 @@ def written_faster_than_the_throttle(fleet: Fleet) -> None:
             fleet.figure("written_over_throttle", written / (time.monotonic() - began) / 100_000, "times")
 
 
-def only_replica_takes_writes(fleet: Fleet) -> None:
+def test_only_replica_takes_writes(fleet: Fleet) -> None:
     """With min.insync.replicas=2, a partition of one replica takes acks=all during its move as it did before."""
     fleet.start(1, 2, 3, 4)
-    with Traffic(fleet) as traffic:
+    with ClientProcesses(fleet) as traffic:
         traffic.add_ballast([[4]], 5 * MB)
         with watching(fleet) as watch:
             fleet.ottla(f"drain 4 --throttle {STANDSTILL}")
@@ -106,6 +106,3 @@ def listed(fleet: Fleet) -> dict[Place, str]:
     """What Kafka's tool says of each reassignment under way."""
     lines = re.findall(r"^(\S+)-(\d+): (replicas: .*)$", fleet.reassign("--list"), re.MULTILINE)
     return {(topic, int(index)): line for topic, index, line in lines}
-
-
-CASES = [kafkas_tool, users_reassignment, throttle_holds, written_faster_than_the_throttle, only_replica_takes_writes]

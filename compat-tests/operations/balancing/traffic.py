@@ -28,7 +28,7 @@ from fleet import Fleet, expect
 from layout import Place, await_layout, current, is_in_sync
 
 from harness import load, toolchain
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 
 HERE = Path(__file__).resolve().parent
 # Partitions and replicas. No count of replicas is a multiple of five, and not all are one of three.
@@ -105,7 +105,7 @@ class Load:
                     self.errors.append(line.strip())
 
 
-class Traffic:
+class ClientProcesses:
     """New topics and the loads on them, for the length of a block. At its end every record is counted."""
 
     def __init__(self, fleet: Fleet, topics: Mapping[str, tuple[int, int]] = TOPICS, with_java: bool = False) -> None:
@@ -115,7 +115,7 @@ class Traffic:
         self.ballast: Book = defaultdict(list)
         self.idle_offset = TopicPartition(next(iter(topics)), 0, 7)
 
-    def __enter__(self) -> "Traffic":
+    def __enter__(self) -> "ClientProcesses":
         fleet = self.fleet
         create(fleet, [NewTopic(name, partitions, replicas) for name, (partitions, replicas) in self.topics.items()])
         for group in IDLE_GROUPS:

@@ -6,8 +6,8 @@ from pathlib import Path
 import pytest
 
 from harness import admin_requests, gated, tiered
-from harness.cases import until
 from harness.operated import ENCRYPTED, OperatedCluster, rejected
+from harness.waiting import until
 
 BROKER_3 = r"(?i)(broker|node) 3\b"
 for_each_capability = pytest.mark.parametrize(

@@ -10,10 +10,10 @@ import pytest
 from harness import admin_requests, gated
 from harness.admin_requests import UNSAFE_DOWNGRADE, UPGRADE
 from harness.broker import free_ports
-from harness.cases import until
 from harness.operated import OperatedCluster, rejected
 from harness.stores import must
 from harness.volume import ask
+from harness.waiting import until
 
 FEATURE, LATEST = "ottla.version", 4
 

@@ -10,7 +10,8 @@ from typing import Any
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition, admin
 from harness.cluster import Cluster
 from harness.stores import must
-from nodes import LIMIT_S, await_healthy, controller, directory, expect, format_dynamic, logged, until
+from harness.waiting import LIMIT_S, until
+from nodes import await_healthy, controller, directory, expect, format_dynamic, logged
 from refusals import AUTHORIZER, PLAIN
 
 MARK = "administrative change: "
@@ -63,7 +64,7 @@ def setting(kind: admin.ResourceType, name: str, key: str, value: str) -> list[a
     return [admin.ConfigResource(kind, name, incremental_configs=[entry])]
 
 
-def admin_clients(work: Path) -> None:
+def test_admin_clients(work: Path) -> None:
     """What librdkafka can change."""
     with Cluster(work, settings=SETTINGS) as cluster:
         login = {"bootstrap.servers": cluster.bootstrap, **LOGIN, "sasl.username": "alice", "sasl.password": "alice"}
@@ -133,7 +134,7 @@ def offsets(login: dict[str, str], client: admin.AdminClient, audit: Audit) -> N
     audit.has('group "billing" deleted')
 
 
-def admin_tools(work: Path) -> None:
+def test_admin_tools(work: Path) -> None:
     """What only Kafka's own tools can change. They talk to a broker that is not the active controller."""
     cluster = Cluster(work, settings=SETTINGS)
     format_dynamic(cluster)

@@ -75,7 +75,7 @@ def scraped(series: str) -> str:
     return f'{name}{{job="ottla",instance="host-1:9404",{labels or "}"}'
 
 
-def alert_rules(work: Path) -> None:
+def test_alert_rules(work: Path) -> None:
     """The fault of an alert fires that alert and no other."""
     shipped = re.findall(r"- alert: (\w+)", RULES.read_text())
     expect("a test for each alert", sorted(shipped) == sorted(FAULTS), set(shipped) ^ set(FAULTS))
@@ -88,7 +88,6 @@ def alert_rules(work: Path) -> None:
              "exp_samples": [{"labels": f'{{alertname="{name}"}}', "value": 1}]},
         ],
     } for name, inputs in FAULTS.items()]
-    work.mkdir(parents=True)
     (work / "tests.yml").write_text(json.dumps({"rule_files": [str(RULES)], "tests": tests}))
     must(program("promtool"), "check", "rules", RULES)
     must(program("promtool"), "test", "rules", work / "tests.yml")

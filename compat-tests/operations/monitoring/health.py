@@ -5,7 +5,6 @@ import re
 import shutil
 import signal
 import socket
-import sys
 import threading
 from pathlib import Path
 from types import SimpleNamespace
@@ -13,6 +12,7 @@ from types import SimpleNamespace
 from harness import load
 from harness.broker import Broker, Target
 from harness.cluster import Cluster, Node
+from harness.waiting import until
 from nodes import (
     await_condition,
     await_healthy,
@@ -25,13 +25,10 @@ from nodes import (
     logged,
     metric,
     page,
-    until,
 )
 
-BEHIND_BYTES = 500_000_000 if "--full" in sys.argv else 30_000_000
 
-
-def single_node(work: Path) -> None:
+def test_single_node(work: Path) -> None:
     """A node that is the whole cluster has nothing to wait for, and exports every series."""
     with Broker(Target.from_env(), work) as node:
         load.create_topic(node.bootstrap, "orders", 2)
@@ -46,8 +43,9 @@ def single_node(work: Path) -> None:
         expect("no series of a tier", not of_tier, of_tier)
 
 
-def catching_up(work: Path) -> None:
+def test_catching_up(work: Path, is_full: bool) -> None:
     """A node returns far behind. A quota holds it there until all that it and the others say has been seen."""
+    behind_bytes = 500_000_000 if is_full else 30_000_000
     with Cluster(work) as cluster:
         one, two, three = cluster.nodes
         load.create_topic(cluster.bootstrap, "orders", 3, {"follower.replication.throttled.replicas": "*"}, replicas=3)
@@ -56,13 +54,13 @@ def catching_up(work: Path) -> None:
         three.stop()
         for node in (one, two):
             expect_page(node, "/health/may-stop", 503)
-        load.fill(f"{one.bootstrap},{two.bootstrap}", "orders", 3, BEHIND_BYTES, 10_000)
+        load.fill(f"{one.bootstrap},{two.bootstrap}", "orders", 3, behind_bytes, 10_000)
         three.start()
         expect_page(three, "/health/ready", 200, "this node is catching up")
         expect_page(three, "/health/caught-up", 503)
         await_condition(three, "catching_up", 200, "3 replicas not in sync")
         behind = re.search(r"at least (\d+) records behind", page(three, "/health/ready")[1])
-        expect("how far", behind and 0 < int(behind[1]) <= BEHIND_BYTES // 10_000, behind)
+        expect("how far", behind and 0 < int(behind[1]) <= behind_bytes // 10_000, behind)
         expect("the metric says it, too", metric(three, "ottla_catch_up_lag_records"), "no lag")
         progress = logged(three, "copying data", "records_left=")
         expect("it logs its progress", len(progress) > 1, three.log_tail())
@@ -76,7 +74,7 @@ def catching_up(work: Path) -> None:
         expect("one warning", len(logged(three, "WARN", "catching up")) == 1, logged(three, "WARN"))
 
 
-def lost_quorum(work: Path) -> None:
+def test_lost_quorum(work: Path) -> None:
     """Two of three nodes are gone. The third says so, whether it was the active controller or not."""
     with Cluster(work) as cluster:
         for was_active in (True, False):
@@ -95,7 +93,7 @@ def lost_quorum(work: Path) -> None:
                 node.signal(signal.SIGCONT)
 
 
-def replaced_disk(work: Path) -> None:
+def test_replaced_disk(work: Path) -> None:
     """In a dynamic quorum a node with a new disk only observes, and its old voter is dead."""
     cluster = Cluster(work)
     format_dynamic(cluster)
@@ -120,7 +118,7 @@ def replaced_disk(work: Path) -> None:
         await_healthy(cluster.nodes)
 
 
-def separate_roles(work: Path) -> None:
+def test_separate_roles(work: Path) -> None:
     """Three controllers and two brokers: each is needed for its own part only."""
     one_copy = {"min.insync.replicas": "1", "default.replication.factor": "2"}
     cluster = Cluster(work, brokers=2, settings=one_copy)
@@ -173,7 +171,7 @@ class NarrowLink:
             sink.shutdown(socket.SHUT_RDWR)
 
 
-def lagging_voter(work: Path) -> None:
+def test_lagging_voter(work: Path) -> None:
     """A voter answers the leader, but a large entry does not reach it."""
     cluster = Cluster(work, settings={"min.insync.replicas": "1"})
     one, two, three = cluster.nodes
@@ -196,7 +194,7 @@ def lagging_voter(work: Path) -> None:
         await_healthy(cluster.nodes)
 
 
-def rolling_restart(work: Path) -> None:
+def test_rolling_restart(work: Path) -> None:
     """A supervisor restarts each node under load, by the two pages. The log has no error and no warning of health."""
     with Cluster(work, settings={"broker.session.timeout.ms": "9000"}) as cluster:
         load.create_topic(cluster.bootstrap, "orders", 6, replicas=3)

@@ -3,17 +3,13 @@
 import base64
 import contextlib
 import threading
-import time
 import urllib.error
 import urllib.request
-from collections.abc import Callable, Iterator
-from typing import TypeVar
+from collections.abc import Iterator
 
 from harness.broker import Broker
 from harness.cluster import Cluster, Node
-
-LIMIT_S = 120
-T = TypeVar("T")
+from harness.waiting import LIMIT_S, until
 
 
 def page(node: Broker, path: str) -> tuple[int, str]:
@@ -43,15 +39,6 @@ def expect(what: str, holds: object, seen: object) -> None:
     """Fails with what was seen."""
     if not holds:
         raise AssertionError(f"{what}: {seen}")
-
-
-def until(what: str, look: Callable[[], T], holds: Callable[[T], object] = bool) -> T:
-    """Looks until what it sees holds; returns that."""
-    deadline = time.monotonic() + LIMIT_S
-    while not holds(seen := look()):
-        expect(f"{what}, within {LIMIT_S} s", time.monotonic() < deadline, seen)
-        time.sleep(0.1)  # the pause between two looks
-    return seen
 
 
 def await_page(node: Broker, path: str, status: int, *words: str) -> str:

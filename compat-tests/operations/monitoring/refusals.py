@@ -16,7 +16,8 @@ from confluent_kafka.admin import (
 from harness import load
 from harness.cluster import Cluster
 from harness.stores import NODE, Stores
-from nodes import LIMIT_S, await_condition, await_healthy, await_page, expect, logged, metric, starting, until
+from harness.waiting import LIMIT_S, until
+from nodes import await_condition, await_healthy, await_page, expect, logged, metric, starting
 
 AUTHORIZER = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer"}
 PLAIN = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -29,7 +30,7 @@ def with_certificates(stores: Stores) -> dict[str, str]:
             "listener.security.protocol.map": "PLAINTEXT:PLAINTEXT,CONTROLLER:SSL"}
 
 
-def wrong_trust(work: Path) -> None:
+def test_wrong_trust(work: Path) -> None:
     """The trust store is of another authority."""
     stores = Stores(work / "stores")
     settings = {**with_certificates(stores), "ssl.truststore.type": "PEM",
@@ -45,7 +46,7 @@ def wrong_trust(work: Path) -> None:
             expect("a line for each controller", len(warnings) <= 3, node.log_tail())
 
 
-def not_super_user(work: Path) -> None:
+def test_not_super_user(work: Path) -> None:
     """`super.users` does not name the nodes."""
     cluster = Cluster(work, settings={**with_certificates(Stores(work / "stores")), "super.users": "User:admin"})
     with starting(cluster):
@@ -57,7 +58,7 @@ def not_super_user(work: Path) -> None:
         expect("once", len(refused) == 1, refused)
 
 
-def node_by_acl(work: Path) -> None:
+def test_node_by_acl(work: Path) -> None:
     """A broker that is no super user, and has an ACL for CLUSTER_ACTION only, knows its health."""
     login = "listener.name.controller.plain.sasl.jaas.config"
     cluster = Cluster(work, size=1, brokers=1, settings={
@@ -77,7 +78,7 @@ def node_by_acl(work: Path) -> None:
             await_page(one, "/health/may-stop", 503, "it needs 1 of 1 voters, and 0 would remain")
 
 
-def scram_on_one_node(work: Path) -> None:
+def test_scram_on_one_node(work: Path) -> None:
     """`--add-scram` is given to a node that is not the first active controller."""
     cluster = Cluster(work, settings={
         "listener.security.protocol.map": "PLAINTEXT:SASL_PLAINTEXT,CONTROLLER:PLAINTEXT",

@@ -11,7 +11,8 @@ from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, To
 from harness import load, tiered
 from harness.cluster import Cluster
 from harness.stores import Stores, must, run
-from nodes import LIMIT_S, await_healthy, controller, expect, page, until
+from harness.waiting import LIMIT_S, until
+from nodes import await_healthy, controller, expect, page
 from refusals import with_certificates
 from server import DOCS, Prometheus, program
 
@@ -39,7 +40,7 @@ TRUTH = {
 }
 
 
-def prometheus(work: Path) -> None:
+def test_prometheus(work: Path) -> None:
     """One cluster with certificates, first healthy and then without its active controller."""
     program("prometheus")
     stores = Stores(work / "stores")

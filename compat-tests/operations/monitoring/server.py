@@ -12,7 +12,7 @@ from harness import toolchain
 from harness.broker import free_ports
 from harness.cluster import Cluster
 from harness.report import Unavailable
-from nodes import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 
 DOCS = Path(__file__).resolve().parents[3] / "docs"
 RULES = DOCS / "prometheus" / "alerts.yml"

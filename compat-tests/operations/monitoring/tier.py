@@ -11,7 +11,8 @@ from harness import load, tiered
 from harness.broker import Broker, Target
 from harness.stores import run
 from harness.tiered import PARTITIONS, RECORD_BYTES, RECORDS, TIERED
-from nodes import LIMIT_S, await_condition, await_page, expect, metric, page, until
+from harness.waiting import LIMIT_S, until
+from nodes import await_condition, await_page, expect, metric, page
 
 REMOTE = "kafka_server_brokertopicmetrics_remote"
 BYTES = PARTITIONS * RECORDS * RECORD_BYTES
@@ -45,7 +46,7 @@ def await_ready(node: Broker) -> None:
     until("no condition holds", lambda: page(node, "/health/ready"), lambda seen: seen == (200, "ready\n"))
 
 
-def tier_settings(work: Path) -> None:
+def test_tier_settings(work: Path) -> None:
     """What Kafka refuses is refused by all three APIs, also by way of the cluster's defaults."""
     with Broker(Target.from_env(), work, tiered.tier_settings(work)) as node:
         at = node.bootstrap
@@ -78,7 +79,7 @@ def tier_settings(work: Path) -> None:
         alter("orders", OFF | {"remote.log.delete.on.disable": "true"})
 
 
-def leaving_the_tier(work: Path) -> None:
+def test_leaving_the_tier(work: Path) -> None:
     """Neither a start without the tier, nor an export, nor a setting drops records that are only there."""
     settings = tiered.tier_settings(work)
     with Broker(Target.from_env(), work, settings) as node:
@@ -109,7 +110,7 @@ def leaving_the_tier(work: Path) -> None:
         expect("every record is back", records == PARTITIONS * RECORDS, records)
 
 
-def lost_bucket(work: Path) -> None:
+def test_lost_bucket(work: Path) -> None:
     """The way that the refused start names leads to a healthy broker, with the records that were still local."""
     with Broker(Target.from_env(), work, tiered.tier_settings(work)) as node:
         tiered.uploaded_topic(node.bootstrap, "orders")
@@ -125,7 +126,7 @@ def lost_bucket(work: Path) -> None:
               lambda seen: seen == [(RECORDS, 2 * RECORDS)] * PARTITIONS)
 
 
-def tier_series(work: Path) -> None:
+def test_tier_series(work: Path) -> None:
     """The series agree with the folder. While it is away, the pages, `status` and `doctor` say so."""
     quick = {"broker.session.timeout.ms": "1000", "broker.heartbeat.interval.ms": "200"}
     with Broker(Target.from_env(), work, tiered.tier_settings(work) | quick) as node:
@@ -167,7 +168,7 @@ def tier_series(work: Path) -> None:
         until("the lag is gone", lambda: of_orders("copylagbytes") == 0 and of_orders("logsizebytes") >= 2 * BYTES)
 
 
-def second_owner(work: Path) -> None:
+def test_second_owner(work: Path) -> None:
     """A copy of a cluster that runs beside it gets the condition, or gives it to the first."""
     settings = tiered.tier_settings(work)
     with Broker(Target.from_env(), work, settings) as first:

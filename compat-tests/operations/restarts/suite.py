@@ -9,7 +9,6 @@ import re
 import shutil
 import statistics
 import subprocess
-import sys
 import threading
 import time
 from collections.abc import Iterator
@@ -17,11 +16,12 @@ from contextlib import contextmanager, suppress
 from datetime import datetime
 from pathlib import Path
 
+import pytest
 from harness import load
 from harness.broker import Target
-from harness.cases import run_cases, until
 from harness.cluster import Cluster, ClusterTarget, Node
 from harness.report import Report, Unavailable, log
+from harness.waiting import until
 
 DEFAULTS = {"broker.heartbeat.interval.ms": "2000", "broker.session.timeout.ms": "9000",
             "replica.lag.time.max.ms": "30000"}
@@ -76,7 +76,7 @@ def restart(cluster: Cluster, nodes: list[Node], ledger: load.Ledger) -> None:
     await_in_sync(cluster, ledger)
 
 
-def killed(work: Path, _: Report) -> None:
+def test_killed(work: Path) -> None:
     """A voter, a broker that does not vote, the active controller, and all nodes together."""
     cluster = Cluster(work, 3, NO_EXPIRY, brokers=1)
     with under_load(cluster) as ledger:
@@ -87,7 +87,7 @@ def killed(work: Path, _: Report) -> None:
         assert not any(REFUSED in node.log.read_text() for node in cluster.nodes)
 
 
-def moved(work: Path, _: Report) -> None:
+def test_moved(work: Path) -> None:
     """A node that was stopped in good order is back at once from another disk, too."""
     cluster = Cluster(work, 3, NO_EXPIRY)
     with under_load(cluster) as ledger:
@@ -98,7 +98,7 @@ def moved(work: Path, _: Report) -> None:
         await_in_sync(cluster, ledger)
 
 
-def twins(work: Path, _: Report) -> None:
+def test_twins(work: Path) -> None:
     """A copy of a live node's directory, and its restored backup, are refused. The live one is never fenced."""
     cluster = Cluster(work, 3, NO_EXPIRY, brokers=1)
     with under_load(cluster) as ledger:
@@ -139,7 +139,8 @@ def old_program() -> Target:
     return Target("ottla", os.environ["OTTLA_OLD_BIN"])
 
 
-def mixed(work: Path, _: Report) -> None:
+@pytest.mark.full
+def test_mixed(work: Path) -> None:
     """One node after the other is killed and comes back as this program; at every stage all are killed, too."""
     cluster = Cluster(work, 3, DEFAULTS, old_program())
     new = ClusterTarget(Target.from_env())
@@ -150,7 +151,8 @@ def mixed(work: Path, _: Report) -> None:
                 restart(cluster, nodes, ledger)
 
 
-def pauses(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_pauses(work: Path, report: Report) -> None:
     """The longest time without an acknowledgement for any partition; and from a kill without a restart to fencing."""
     programs = {"new": Target.from_env()}
     with suppress(Unavailable):
@@ -186,7 +188,3 @@ def seconds_to_fencing(cluster: Cluster, node: Node) -> float:
         return [at - killed_at for at in times if at > killed_at]
 
     return until("fencing", fenced_after)[0]
-
-
-if __name__ == "__main__":
-    sys.exit(run_cases({"killed": killed, "moved": moved, "twins": twins}, {"mixed": mixed, "pauses": pauses}))

@@ -8,19 +8,19 @@ from pathlib import Path
 
 from confluent_kafka import Producer
 from machines import LIMIT_S, Machine, Site, expect
-from traffic import TOPIC, Traffic, await_full_strength, commit, committed, expect_records
+from traffic import TOPIC, SteadyProducer, await_full_strength, commit, committed, expect_records
 
 from harness import load
 from harness.broker import READY
-from harness.cases import until
+from harness.waiting import until
 
 ANOTHER = "a different metadata history"
 
 
-def written(site: Site, dynamic: bool = False) -> Traffic:
+def written(site: Site, dynamic: bool = False) -> SteadyProducer:
     """A cluster whose three nodes hold all of some records."""
     site.found(dynamic)
-    traffic = Traffic(site)
+    traffic = SteadyProducer(site)
     traffic.finish()
     await_full_strength(site)
     return traffic
@@ -43,7 +43,7 @@ def replace_disks(nodes: list[Machine]) -> None:
         node.format()
 
 
-def empty_voters_elect_the_survivor(site: Site) -> int:
+def test_empty_voters_elect_the_survivor(site: Site) -> None:
     """Two disks are lost three times: while the third node runs, while it hangs, and while it is down."""
     traffic = written(site)
     for survivor in site.nodes:
@@ -72,10 +72,10 @@ def empty_voters_elect_the_survivor(site: Site) -> int:
             site.shell(survivor, "kafka-leader-election --bootstrap-server host-3:9092 --election-type unclean "
                                  "--all-topic-partitions\n")
         await_full_strength(site)
-    return traffic.count()
+    site.report_records(traffic.count())
 
 
-def two_histories_meet(site: Site) -> int:
+def test_two_histories_meet(site: Site) -> None:
     """The empty voters begin anew while the survivor is down. When it is back, all end until an operator acts."""
     traffic = written(site)
     survivor, *lost = site.nodes
@@ -99,10 +99,10 @@ def two_histories_meet(site: Site) -> int:
         node.must("recover", "--rejoin", "--yes")
     site.start(*site.nodes, broker)
     await_full_strength(site)
-    return traffic.count()
+    site.report_records(traffic.count())
 
 
-def founder_with_an_empty_disk(site: Site) -> int:
+def test_founder_with_an_empty_disk(site: Site) -> None:
     """A script formats node 1 with --standalone whenever its disk is empty: it joins, and founds no second cluster."""
     traffic = written(site, dynamic=True)
     first = site.nodes[0]
@@ -112,10 +112,10 @@ def founder_with_an_empty_disk(site: Site) -> int:
     site.start(first)
     expect(TOPIC in load.admin(first.address()).list_topics(timeout=LIMIT_S).topics, "the topic is gone")
     await_full_strength(site)
-    return traffic.count()
+    site.report_records(traffic.count())
 
 
-def founder_while_the_others_are_down(site: Site) -> int:
+def test_founder_while_the_others_are_down(site: Site) -> None:
     """Node 1 founds a cluster of its own, and ends when the old one calls it."""
     traffic = written(site, dynamic=True)
     first, *others = site.nodes
@@ -126,10 +126,10 @@ def founder_while_the_others_are_down(site: Site) -> int:
     site.start(first)
     site.start(*others)
     first.await_refusal(ANOTHER)
-    return traffic.count()
+    site.report_records(traffic.count())
 
 
-def recovered_twice(site: Site) -> int:
+def test_recovered_twice(site: Site) -> None:
     """--rejoin is forgotten on node 2: it ends, and can still rejoin."""
     traffic = written(site, dynamic=True)
     first, second, _ = site.nodes
@@ -143,7 +143,7 @@ def recovered_twice(site: Site) -> int:
     second.must("recover", "--rejoin", "--yes")
     site.start(second)
     second.await_health("caught-up")
-    return traffic.count()
+    site.report_records(traffic.count())
 
 
 def contents(folder: Path) -> dict[Path, str]:
@@ -165,7 +165,7 @@ def producer_id(bootstrap: str) -> int:
     return max(ids)
 
 
-def old_voters_are_refused(site: Site) -> int:
+def test_old_voters_are_refused(site: Site) -> None:
     """Node 1 is recovered although the others went on without it. They come back together, as a majority."""
     traffic = written(site)
     survivor, *old = site.nodes
@@ -199,14 +199,14 @@ def old_voters_are_refused(site: Site) -> int:
     site.start(*site.nodes)
     await_full_strength(site)
     until("the broker has followed", lambda: broker.health("ready") == (200, "ready\n"))
-    return traffic.count()
+    site.report_records(traffic.count())
 
 
-def copy_served_alone(site: Site) -> int:
+def test_copy_served_alone(site: Site) -> None:
     """The backup of node 2 is served beside the live cluster, as docs/operate/backup.md says. Neither disturbs the
     other."""
     site.found(dynamic=True)
-    traffic = Traffic(site)
+    traffic = SteadyProducer(site)
     commit(site.bootstrap, 7)
     before = traffic.acknowledged()
     site.follow("Restore an entire cluster", on=(2,))
@@ -224,8 +224,4 @@ def copy_served_alone(site: Site) -> int:
     commit(copy.address(), 9)
     expect(set(load.admin(copy.address()).list_topics(timeout=LIMIT_S).brokers) == {2}, "the copy names other brokers")
     expect(committed(site.bootstrap) == 7 and all(node.runs() for node in site.nodes), "the cluster was disturbed")
-    return counted + traffic.finish()
-
-
-CASES = [empty_voters_elect_the_survivor, two_histories_meet, founder_with_an_empty_disk,
-         founder_while_the_others_are_down, recovered_twice, old_voters_are_refused, copy_served_alone]
+    site.report_records(counted + traffic.finish())

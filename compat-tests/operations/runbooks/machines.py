@@ -12,9 +12,9 @@ import urllib.request
 from pathlib import Path
 
 from harness.broker import READY, free_ports
-from harness.cases import until
 from harness.cluster import CLUSTER_ID, QUICK
-from harness.report import log
+from harness.report import Report, log
+from harness.waiting import until
 
 LIMIT_S = 180
 DOCS = Path(__file__).resolve().parents[3] / "docs"
@@ -149,8 +149,8 @@ def with_key_ring(script: str, node: Machine) -> str:
 class Site:
     """Three machines. `roles` says which of them the docs mean by node 1, 2 and 3."""
 
-    def __init__(self, work: Path) -> None:
-        self.work = work
+    def __init__(self, work: Path, report: Report) -> None:
+        self.work, self.report = work, report
         # What every node, and every topic under load, has beside its own settings.
         self.shared: dict[str, str] = {}
         self.topic_settings: dict[str, str] = {}
@@ -175,6 +175,10 @@ class Site:
         if dynamic:
             return {**QUICK, "controller.quorum.bootstrap.servers": ",".join(n.address(9093) for n in self.nodes)}
         return {**QUICK, "controller.quorum.voters": ",".join(f"{n.number}@{n.address(9093)}" for n in self.nodes)}
+
+    def report_records(self, count: int) -> None:
+        """Reports how many records the case has counted."""
+        self.report.figure(self.work.name, count, "records")
 
     def use_tier(self) -> None:
         """Encrypts everything, and moves the records of topics under load to a tier at once."""

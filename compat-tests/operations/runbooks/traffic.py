@@ -10,7 +10,7 @@ PARTITIONS = 3
 EXACTLY_ONCE = {"acks": "all", "enable.idempotence": True}
 
 
-class Traffic:
+class SteadyProducer:
     """An idempotent producer with acks=all on a new topic."""
 
     def __init__(self, site: Site, topic: str = TOPIC, replicas: int = 3, bootstrap: str = "") -> None:
@@ -68,7 +68,7 @@ def await_full_strength(site: Site) -> None:
     site.await_health("may-stop")
 
 
-def survives_the_loss_of_node_1(site: Site, traffic: Traffic) -> int:
+def survives_the_loss_of_node_1(site: Site, traffic: SteadyProducer) -> int:
     """The other two are a quorum and hold every record: the runbook has left a whole cluster."""
     await_full_strength(site)
     site.roles[1].kill()

@@ -6,10 +6,10 @@ from itertools import count
 
 from harness import admin_requests, load
 from harness.broker import Target
-from harness.cases import until
 from harness.cluster import ClusterTarget, Node
 from harness.gauges import metrics
 from harness.operated import OperatedCluster
+from harness.waiting import until
 
 PARTITIONS, RECORD_BYTES = 3, 200
 ELECTIONS = count()

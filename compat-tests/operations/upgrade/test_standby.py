@@ -7,8 +7,8 @@ from pathlib import Path
 
 from harness import admin_requests
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S
 from harness.operated import ENCRYPTED
+from harness.waiting import LIMIT_S
 
 
 def test_mirror_inherits_the_default_encryption_of_an_old_source(tmp_path: Path) -> None:

@@ -7,8 +7,8 @@ import pytest
 from rolling import RECORD_BYTES, under_load, use_binary
 
 from harness import gated, load, tiered
-from harness.cases import until
 from harness.operated import ENCRYPTED, OperatedCluster, rejected
+from harness.waiting import until
 
 NEW, PREVIOUS = os.environ["OTTLA_BIN"], os.environ["OTTLA_PREVIOUS_BIN"]
 from_each_release = pytest.mark.parametrize("old", [os.environ["OTTLA_OLD_BIN"], PREVIOUS], ids=["1c1c712", "928d2afa"])

@@ -1,15 +1,15 @@
 """Compose files are served: those of the folder compose, docker/compose.yaml, and those of other people."""
 
+import os
 import re
 import shlex
 from collections.abc import Mapping
-from functools import partial
 from pathlib import Path
 
 import outside
+import pytest
 from containers import Container, Project, Service, read_compose, stop
-from harness.cases import Case
-from harness.report import Report, Skipped, log
+from harness.report import Skipped, log
 from harness.stores import SECRET, Stores, must
 
 FILES = Path(__file__).resolve().parent / "compose"
@@ -17,25 +17,25 @@ OWN_FILE = FILES.parents[3] / "docker" / "compose.yaml"
 REPLACED_IMAGES = re.compile(r"(.*/)?(ottla|apache/kafka(-native)?|confluentinc/cp-kafka)(:.*)?")
 
 
-def plaintext(work: Path, _: Report) -> None:
+def test_plaintext(work: Path) -> None:
     serve(work, read_compose(FILES / "plaintext.yaml"))
 
 
-def ssl(work: Path, _: Report) -> None:
+def test_ssl(work: Path) -> None:
     stores = Stores(work / "secrets")
     serve(work, ssl_services(stores), client_of(stores))
 
 
-def three_nodes(work: Path, _: Report) -> None:
+def test_three_nodes(work: Path) -> None:
     serve(work, read_compose(FILES / "three-nodes.yaml"))
 
 
-def cp_kafka(work: Path, _: Report) -> None:
+def test_cp_kafka(work: Path) -> None:
     """The file names no data directory, and mounts a volume where Confluent's image has its data."""
     outlive(work, read_compose(FILES / "cp-kafka.yaml"))
 
 
-def own_file(work: Path, _: Report) -> None:
+def test_own_file(work: Path) -> None:
     with Project(work, read_compose(OWN_FILE)) as project:
         nodes, topic = replace_containers(project)
         for number, node in enumerate(nodes, 1):
@@ -46,19 +46,25 @@ def own_file(work: Path, _: Report) -> None:
         stop(*nodes)
 
 
-def of_folder(name: str | None) -> dict[str, Case]:
-    """A case for every docker-compose.yml below a folder."""
-    if not name:
-        return {}
+def files_below(name: str) -> list[object]:
+    """The parameters of a case for every docker-compose.yml below a folder."""
     folder = Path(name)
     files = sorted(folder.rglob("docker-compose.yml")) if folder.is_absolute() else []
     if not files:
-        raise SystemExit(f"OTTLA_COMPOSE_FILES={name}: expected the absolute path of a folder with docker-compose.yml")
+        raise ValueError(f"OTTLA_COMPOSE_FILES={name}: expected the absolute path of a folder with docker-compose.yml")
     names = ("-".join(file.parent.relative_to(folder).parts) or folder.name for file in files)
-    return {name: partial(foreign_file, folder.resolve(), file) for name, file in zip(names, files)}
+    return [pytest.param(folder.resolve(), file, id=name, marks=pytest.mark.case_name(name))
+            for name, file in zip(names, files)]
 
 
-def foreign_file(folder: Path, file: Path, work: Path, _: Report) -> None:
+# Without parameters pytest would skip the test, which counts as "could not run".
+if FOREIGN_FOLDER := os.environ.get("OTTLA_COMPOSE_FILES"):
+    @pytest.mark.parametrize(("folder", "file"), files_below(FOREIGN_FOLDER))
+    def test_foreign_file(folder: Path, file: Path, work: Path) -> None:
+        serve_foreign_file(folder, file, work)
+
+
+def serve_foreign_file(folder: Path, file: Path, work: Path) -> None:
     """Runs the services whose image Ottla's replaces. Clients of TLS take the stores of Kafka's examples."""
     every = read_compose(file)
     services = {name: one for name, one in every.items() if REPLACED_IMAGES.fullmatch(one.get("image", ""))}
@@ -145,6 +151,3 @@ def client_of(stores: Stores) -> outside.Settings:
     """A client that shows the broker's own certificate."""
     return {"ssl.keystore.location": str(stores.folder / "broker.p12"), "ssl.keystore.password": SECRET,
             "ssl.ca.location": str(stores.folder / "ca.pem")}
-
-
-CASES = [plaintext, ssl, three_nodes, cp_kafka, own_file]

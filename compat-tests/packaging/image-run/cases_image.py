@@ -7,7 +7,7 @@ from pathlib import Path
 import outside
 from cases_compose import FILES, OWN_FILE, client_of, outlive, serve, ssl_services
 from containers import Project, Service, image_config, image_root, read_compose, stop
-from harness.report import Report, Unavailable
+from harness.report import Unavailable
 from harness.stores import SECRET, Stores, must
 
 DATA = "/var/lib/kafka/data"
@@ -16,25 +16,25 @@ PORTS = [{"published": "9092", "target": 9092}, {"published": "19404", "target":
 PLAIN: Service = {"ports": PORTS, "volumes": [{"type": "volume", "source": "data", "target": DATA}]}
 
 
-def numeric_user(work: Path, _: Report) -> None:
+def test_numeric_user(work: Path) -> None:
     assert image_config()["User"] == "1000", image_config()["User"]
     with Project(work, {"broker": PLAIN}) as project:
         [node] = project.up()
         assert node.output("ps -o user=,group=,comm= 1").split() == ["appuser", "appuser", "ottla"]
 
 
-def licences(_work: Path, _: Report) -> None:
+def test_licences() -> None:
     folder = image_root() / "usr/share/doc/ottla"
     assert (folder / "LICENSE").read_bytes() == (OWN_FILE.parents[1] / "LICENSE").read_bytes()
     assert (folder / "NOTICES").read_text().strip()
 
 
-def volume_without_settings(work: Path, _: Report) -> None:
+def test_volume_without_settings(work: Path) -> None:
     outlive(work / "usual", {"broker": PLAIN})
     outlive(work / "tmp", {"broker": {**PLAIN, "volumes": [{"type": "volume", "source": "data", "target": "/tmp"}]}})
 
 
-def read_only_root(work: Path, _: Report) -> None:
+def test_read_only_root(work: Path) -> None:
     """With and without a writable /tmp; as the image's user, and as one that OpenShift makes up."""
     confluent = read_compose(FILES / "cp-kafka.yaml")["kafka"]
     services = {
@@ -49,7 +49,7 @@ def read_only_root(work: Path, _: Report) -> None:
         assert {path.name for path in written} == {"hosts"}, written
 
 
-def volume_of_root(work: Path, _: Report) -> None:
+def test_volume_of_root(work: Path) -> None:
     """The error names the user and the cure."""
     (work / "data").mkdir(mode=0o755)
     service = read_compose(FILES / "plaintext.yaml")["broker"]
@@ -61,7 +61,7 @@ def volume_of_root(work: Path, _: Report) -> None:
         assert re.search(r"chown.* 1000\b", node.log()), node.log()[-250:]
 
 
-def lost_volume(work: Path, _: Report) -> None:
+def test_lost_volume(work: Path) -> None:
     """A voter of a static quorum may have voted before, so it does not come back with an empty volume."""
     with Project(work, read_compose(OWN_FILE)) as project:
         nodes = project.up()
@@ -73,14 +73,14 @@ def lost_volume(work: Path, _: Report) -> None:
         assert "KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID" in node.log(), node.log()[-250:]
 
 
-def dynamic_quorum(work: Path, _: Report) -> None:
+def test_dynamic_quorum(work: Path) -> None:
     services = read_compose(FILES / "three-nodes.yaml")
     for variables in (service["environment"] for service in services.values()):
         variables["KAFKA_OTTLA_INITIAL_CONTROLLERS"] = variables.pop("KAFKA_CONTROLLER_QUORUM_VOTERS")
     serve(work, services)
 
 
-def certificates_of_version_1(work: Path, _: Report) -> None:
+def test_certificates_of_version_1(work: Path) -> None:
     """Kafka's examples have such certificates, for brokers and for clients."""
     stores = Stores(work / "secrets")
     key, request, old, authority = (stores.folder / name for name in ("new.key", "new.csr", "old.pem", "ca.pem"))
@@ -95,7 +95,7 @@ def certificates_of_version_1(work: Path, _: Report) -> None:
     serve(work, ssl_services(stores), client_of(stores))
 
 
-def authorities(work: Path, _: Report) -> None:
+def test_authorities(work: Path) -> None:
     """The image has the public authorities, and without a trust store the program trusts those of the system."""
     assert (image_root() / "etc/ssl/certs/ca-certificates.crt").read_text().count("BEGIN CERTIFICATE") > 100
     services = ssl_services(Stores(work / "secrets"))
@@ -110,7 +110,7 @@ def authorities(work: Path, _: Report) -> None:
         node.output(ask)
 
 
-def metrics_port(work: Path, _: Report) -> None:
+def test_metrics_port(work: Path) -> None:
     """It is reached from outside, also without the scripts. If it is taken, the broker starts all the same."""
     bare = {**PLAIN, "command": ["ottla", "--data-dir", DATA]}
     for name, service in {"scripts": PLAIN, "bare": bare}.items():
@@ -124,7 +124,7 @@ def metrics_port(work: Path, _: Report) -> None:
         assert "metrics are disabled" in node.log()
 
 
-def tools(work: Path, _: Report) -> None:
+def test_tools(work: Path) -> None:
     """What tutorials, health checks and jobs call inside a container."""
     server = "--bootstrap-server localhost:9092"
     with Project(work, {"broker": PLAIN}) as project:
@@ -144,7 +144,7 @@ def tools(work: Path, _: Report) -> None:
             assert ended == code and text in said, (script, ended, said)
 
 
-def warnings(work: Path, _: Report) -> None:
+def test_warnings(work: Path) -> None:
     """What the scripts have used is not said to have no effect, and only a typing mistake is called unknown."""
     services = ssl_services(Stores(work / "secrets"))
     services["broker"]["environment"] |= {
@@ -158,7 +158,3 @@ def warnings(work: Path, _: Report) -> None:
     explained = dict.fromkeys(["KAFKA_JMX_PORT", "KAFKA_ZOOKEEPER_CONNECT", "KAFKA_SECURITY_PROTOCOL"],
                               "has no effect: ")
     assert said == {**explained, "KAFKA_NUM_PARTITONS": "is not a setting"}, said
-
-
-CASES = [numeric_user, licences, volume_without_settings, read_only_root, volume_of_root, lost_volume, dynamic_quorum,
-         certificates_of_version_1, authorities, metrics_port, tools, warnings]

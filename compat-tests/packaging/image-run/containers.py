@@ -17,9 +17,9 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Self
 
-from harness.cases import LIMIT_S, until
 from harness.report import log
 from harness.stores import must, run
+from harness.waiting import LIMIT_S, until
 
 Service = dict[str, Any]  # as `docker-compose config` prints it
 SUBNET = "10.89.0"

@@ -10,8 +10,8 @@ from confluent_kafka import Consumer, KafkaException, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from containers import Container
-from harness.cases import LIMIT_S, until
 from harness.stores import must
+from harness.waiting import LIMIT_S, until
 
 Settings = dict[str, str]
 RECORDS = sorted(f"record {number}".encode() for number in range(100))

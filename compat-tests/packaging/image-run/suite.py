@@ -1,6 +1,8 @@
 """Builds the container image on a bare Debian and runs it, without a container engine. It takes root.
 
-    suite.py [CASE...]
+    suite.py PYTEST_COMMAND...
+
+This launcher builds the image, and then runs pytest in new namespaces.
 
 `OTTLA_IMAGE` names an archive of docker/build to test instead. `OTTLA_COMPOSE_FILES` names a folder, such as Kafka's
 docker/examples: every docker-compose.yml below it is one more case, called as its folder.
@@ -12,10 +14,8 @@ import subprocess
 import sys
 from pathlib import Path
 
-import cases_compose
 import containers
 from harness import debian, toolchain
-from harness.cases import listed_cases, run_cases
 from harness.report import Report, Unavailable
 
 HERE = Path(__file__).resolve().parent
@@ -28,14 +28,10 @@ NAMESPACES = ["unshare", "--net", "--mount-proc", "--pid", "--fork", "--kill-chi
 
 
 def main() -> int:
-    if os.getpid() == 1:
-        containers.make_network()
-        cases, _ = listed_cases(HERE, "cases_*.py")
-        return run_cases({**cases, **cases_compose.of_folder(os.environ.get("OTTLA_COMPOSE_FILES"))}, {})
     report = Report()
     with report.check("build"):
         prepare(report)
-        os.execvp("unshare", [*NAMESPACES, sys.executable, *sys.argv])
+        os.execvp("unshare", [*NAMESPACES, *sys.argv[1:]])
     return report.exit_code()
 
 

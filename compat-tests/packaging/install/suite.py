@@ -6,16 +6,15 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 import tarfile
 import zipfile
 from collections.abc import Callable
-from functools import cache, partial
+from functools import cache
 from pathlib import Path
 
+import pytest
 import users
 from harness import debian, toolchain
-from harness.cases import Case, run_cases
 from harness.report import Report, Skipped, Unavailable
 from users import HOME, ROOT
 
@@ -24,7 +23,7 @@ FILES = {"archive": r"ottla-[\d.]+-linux-\w+\.tar\.gz", "package": r".*\.deb", "
 OLDEST_GLIBC = "2.28"
 
 
-def contents(work: Path, report: Report) -> None:
+def test_contents(report: Report) -> None:
     """The checksums name every file, and the archive and the packages hold the same program and notices."""
     subprocess.run(["sha256sum", "--check", "--quiet", "SHA256SUMS"], cwd=release(), check=True)
     listed = [line.split()[1] for line in (release() / "SHA256SUMS").read_text().splitlines()]
@@ -38,7 +37,7 @@ def contents(work: Path, report: Report) -> None:
         report.figure(f"size-{kind}", round(file(kind).stat().st_size / 1e6, 1), "MB")
 
 
-def folder(work: Path, _: Report) -> None:
+def test_folder(work: Path) -> None:
     """A release replaces an earlier one as a whole or not at all, and nothing else."""
     if not shutil.which("cc"):
         raise Unavailable("cc is not installed")
@@ -66,7 +65,8 @@ def folder(work: Path, _: Report) -> None:
     assert len(names(output)) == len(FILES) + 1 and "ottla-0.0.1.tgz" not in names(output), names(output)
 
 
-def oldest_glibc(work: Path, _: Report) -> None:
+@pytest.mark.case_name("oldest-glibc")
+def test_oldest_glibc(work: Path) -> None:
     """A program whose wheel claims glibc 2.28 runs on that one, and needs no libstdc++."""
     if f"manylinux_{OLDEST_GLIBC.replace('.', '_')}_" not in file("wheel").name:
         raise Skipped(f"{file('wheel').name} does not claim glibc {OLDEST_GLIBC}")
@@ -83,7 +83,7 @@ def oldest_glibc(work: Path, _: Report) -> None:
     system.run(f"cd {HOME}\n./example.sh {loader} ./ottla", online=False)
 
 
-def workflow(work: Path, _: Report) -> None:
+def test_workflow(work: Path) -> None:
     """The script with which GitHub's runners try a release passes, as far as it needs neither Docker nor systemd."""
     for kinds, packages in (("archive package", users.TOOLS), ("wheel", users.PYTHON), ("npm", users.NODE)):
         files = [file(kind) for kind in kinds.split()]
@@ -97,7 +97,11 @@ def workflow(work: Path, _: Report) -> None:
         assert all(f"{tried.name} works" in said for tried in files), said
 
 
-def as_user(use: Callable[[str, Path, Path], None], suite: str, work: Path, _: Report) -> None:
+@pytest.mark.parametrize(("use", "suite"), [
+    pytest.param(use, suite, marks=pytest.mark.case_name(f"{use.__name__}-{number}"))
+    for number, suite in DEBIANS.items() for use in (users.archive, users.package, users.wheel, users.npm)
+])
+def test_as_user(use: Callable[[str, Path, Path], None], suite: str, work: Path) -> None:
     debian.base(suite)  # without root the case stops here, before a release is made for it
     use(suite, work, file(use.__name__))
 
@@ -154,16 +158,3 @@ def unpack(packed: Path) -> dict[str, bytes]:
     data = subprocess.check_output(["dpkg-deb", "--fsys-tarfile", packed]) if is_deb else packed.read_bytes()
     with tarfile.open(fileobj=io.BytesIO(data)) as tar:
         return {member.name: opened.read() for member in tar if (opened := tar.extractfile(member))}
-
-
-CASES: dict[str, Case] = {
-    "contents": contents,
-    "folder": folder,
-    **{f"{use.__name__}-{number}": partial(as_user, use, suite)
-       for number, suite in DEBIANS.items() for use in (users.archive, users.package, users.wheel, users.npm)},
-    "oldest-glibc": oldest_glibc,
-    "workflow": workflow,
-}
-
-if __name__ == "__main__":
-    sys.exit(run_cases(CASES, {}))

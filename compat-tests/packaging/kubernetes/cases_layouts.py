@@ -6,18 +6,18 @@ from pathlib import Path
 
 from confluent_kafka.admin import AdminClient
 
-from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from network import ADDRESSES, ZONES
 from release import CHART, NAME, WAIT, Release, succeeded
-from traffic import Traffic
+from traffic import ProducerAndGroup
 
 
-def one_node(work: Path, report: Report) -> None:
+def test_one_node(work: Path, report: Report) -> None:
     """It outlasts a kill, which its pod survives, and an update, in which the cluster is down."""
     with Release(work) as release:
         release.install(replicas=1, controllers={"count": 1})
-        with Traffic(release.bootstrap, report) as traffic:
+        with ProducerAndGroup(release.bootstrap, report) as traffic:
             traffic.await_even([0], factor=1)
             pod = release.pod(0)
             release.killed.append(pod.runs[0])
@@ -29,11 +29,11 @@ def one_node(work: Path, report: Report) -> None:
             release.await_well([0])
 
 
-def grown(work: Path, report: Report) -> None:
+def test_grown(work: Path, report: Report) -> None:
     """One node becomes three voters with the commands of the chart's page, then five, and three again."""
     with Release(work) as release:
         release.install(replicas=1, controllers={"count": 1})
-        with Traffic(release.bootstrap, report) as traffic:
+        with ProducerAndGroup(release.bootstrap, report) as traffic:
             traffic.await_even([0], factor=1)
             release.upgrade(replicas=3, controllers={"count": 3})
             for command in ("balance --replication-factor 3 --wait", "configs set --cluster min.insync.replicas=2"):
@@ -46,11 +46,11 @@ def grown(work: Path, report: Report) -> None:
                 traffic.check()
 
 
-def separate_controllers(work: Path, report: Report) -> None:
+def test_separate_controllers(work: Path, report: Report) -> None:
     """Both StatefulSets are updated at once. Then a broker and two controllers come and go."""
     with Release(work) as release:
         release.install(controllers={"separate": True})
-        with Traffic(release.bootstrap, report) as traffic:
+        with ProducerAndGroup(release.bootstrap, report) as traffic:
             traffic.await_even(range(3))
             old = release.nodes()
             with release.at_most_down(2):
@@ -63,11 +63,11 @@ def separate_controllers(work: Path, report: Report) -> None:
                 release.await_well(list(range(1000, 1000 + voters)))
 
 
-def rolled_back(work: Path, report: Report) -> None:
+def test_rolled_back(work: Path, report: Report) -> None:
     """A rollback to fewer brokers drains the others. An upgrade drains one that `kubectl scale` has added."""
     with Release(work) as release:
         release.install()
-        with Traffic(release.bootstrap, report) as traffic:
+        with ProducerAndGroup(release.bootstrap, report) as traffic:
             release.upgrade(replicas=4)
             traffic.await_even(range(4))
             succeeded(release.helm("rollback", NAME, "1", *WAIT))
@@ -81,7 +81,7 @@ def rolled_back(work: Path, report: Report) -> None:
             release.await_well([0, 1, 2])
 
 
-def cluster_down(work: Path, report: Report) -> None:
+def test_cluster_down(work: Path) -> None:
     """A mistake keeps every pod from starting. A scale-down is refused, and an upgrade that corrects it is not."""
     with Release(work) as release:
         release.values = {"replicas": 4, "nodeSelector": {"disk": "none"}}
@@ -94,11 +94,11 @@ def cluster_down(work: Path, report: Report) -> None:
         release.await_well([0, 1, 2])
 
 
-def larger_volumes(work: Path, report: Report) -> None:
+def test_larger_volumes(work: Path, report: Report) -> None:
     """The commands of the chart's page replace the StatefulSet, and restart no pod."""
     with Release(work) as release:
         release.install()
-        with Traffic(release.bootstrap, report), release.at_most_down(0):
+        with ProducerAndGroup(release.bootstrap, report), release.at_most_down(0):
             patch = json.dumps({"spec": {"resources": {"requests": {"storage": "50Gi"}}}})
             release.kubectl("patch", "pvc", *(f"data-{pod.name}" for pod in release.nodes()), "--patch", patch)
             release.kubectl("delete", "statefulset", NAME, "--cascade=orphan")
@@ -106,7 +106,7 @@ def larger_volumes(work: Path, report: Report) -> None:
             release.await_rollout()
 
 
-def load_balancers_and_zones(work: Path, report: Report) -> None:
+def test_load_balancers_and_zones(work: Path, report: Report) -> None:
     """Clients come through a load balancer for each broker. Every partition has a replica in each zone."""
     with Release(work) as release:
         release.install(replicas=4, zones={"enabled": True}, external={"enabled": True, "host": "k-{id}.example.com"})
@@ -114,7 +114,7 @@ def load_balancers_and_zones(work: Path, report: Report) -> None:
             address = release.kubectl("get", f"service/{NAME}-{number}-external",
                                       "--output=jsonpath={.status.loadBalancer.ingress[0].ip}")
             release.services.outside_names[f"k-{number}.example.com"] = address
-        with Traffic("k-0.example.com:9095", report) as traffic:
+        with ProducerAndGroup("k-0.example.com:9095", report) as traffic:
             traffic.check()
             zones = {number: ZONES[release.pod(number).resource["spec"]["nodeName"]] for number in range(4)}
             wanted = {number: (f"k-{number}.example.com", 9095, zone) for number, zone in zones.items()}
@@ -126,11 +126,11 @@ def load_balancers_and_zones(work: Path, report: Report) -> None:
                 release.upgrade(podAnnotations={"restart": "1"})
 
 
-def node_ports(work: Path, report: Report) -> None:
+def test_node_ports(work: Path, report: Report) -> None:
     """Clients come through a port of each broker's machine, and follow a broker to another machine."""
     with Release(work) as release:
         release.install(external={"enabled": True, "type": "NodePort", "host": "{nodeIP}"})
-        with Traffic(f"{ADDRESSES['node-0']}:30090", report) as traffic:
+        with ProducerAndGroup(f"{ADDRESSES['node-0']}:30090", report) as traffic:
             traffic.check()
             old = release.pod(1)
             machine = old.resource["spec"]["nodeName"]
@@ -146,7 +146,3 @@ def node_ports(work: Path, report: Report) -> None:
 def brokers(admin: AdminClient) -> dict[int, tuple[str, int, str | None]]:
     """The host, the port and the rack that clients are told of each broker."""
     return {node.id: (node.host, node.port, node.rack) for node in admin.describe_cluster().result(LIMIT_S).nodes}
-
-
-CASES = [one_node, grown, separate_controllers, rolled_back, cluster_down, larger_volumes, load_balancers_and_zones,
-         node_ports]

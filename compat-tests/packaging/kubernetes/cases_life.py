@@ -6,22 +6,22 @@ from pathlib import Path
 from confluent_kafka.admin import NewTopic
 
 from harness import load
-from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Web
 from pod import Pod
 from release import NAME, Release, succeeded
-from traffic import TOPIC, Traffic
+from traffic import TOPIC, ProducerAndGroup
 
 VOTERS = [0, 1, 2]
 SCHEMA = json.dumps({"type": "record", "name": "Order", "fields": [{"name": "id", "type": "long"}]})
 BACKLOG_BYTES = 20_000_000
 
 
-def life_cycle(work: Path, report: Report) -> None:
+def test_life_cycle(work: Path, report: Report) -> None:
     with Release(work) as release:
         release.install()
-        with Traffic(release.bootstrap, report) as traffic:
+        with ProducerAndGroup(release.bootstrap, report) as traffic:
             for step in (installed, eviction, rolling_update, scale_up, scale_down_refused, scale_down, scale_up_again,
                          emptied_volume, installed_again):
                 failed = report.failed
@@ -31,7 +31,7 @@ def life_cycle(work: Path, report: Report) -> None:
                 assert report.failed == failed, f"the steps after {step.__name__} were not run"
 
 
-def installed(release: Release, traffic: Traffic) -> None:
+def installed(release: Release, traffic: ProducerAndGroup) -> None:
     """Three voters on three machines; console and registry answer at their Services."""
     registry(release).post(f"/subjects/{TOPIC}-value/versions", {"schema": SCHEMA}).ok()
     traffic.await_even(range(3))
@@ -41,7 +41,7 @@ def installed(release: Release, traffic: Traffic) -> None:
     succeeded(release.helm("test", NAME))
 
 
-def eviction(release: Release, traffic: Traffic) -> None:
+def eviction(release: Release, traffic: ProducerAndGroup) -> None:
     """While an evicted broker has no machine, the others serve, and the budget protects them."""
     with release.at_most_down(1), release.cordoned():
         evicted = release.pod(1)
@@ -54,7 +54,7 @@ def eviction(release: Release, traffic: Traffic) -> None:
     traffic.await_even(range(3))
 
 
-def rolling_update(release: Release, traffic: Traffic) -> None:
+def rolling_update(release: Release, traffic: ProducerAndGroup) -> None:
     """The first broker of the update is far behind, and a quota holds it there. The update must wait for it."""
     old = [release.pod(number) for number in range(3)]
     load.create_topic(release.bootstrap, "backlog", 1, {"follower.replication.throttled.replicas": "*"}, replicas=3)
@@ -79,7 +79,7 @@ def rolling_update(release: Release, traffic: Traffic) -> None:
     traffic.await_even(range(3))
 
 
-def scale_up(release: Release, traffic: Traffic) -> None:
+def scale_up(release: Release, traffic: ProducerAndGroup) -> None:
     """The new brokers are filled, and no old one is restarted."""
     with release.at_most_down(0):
         release.upgrade(replicas=5)
@@ -87,7 +87,7 @@ def scale_up(release: Release, traffic: Traffic) -> None:
     release.await_well(VOTERS)
 
 
-def scale_down_refused(release: Release, traffic: Traffic) -> None:
+def scale_down_refused(release: Release, traffic: ProducerAndGroup) -> None:
     """Three brokers cannot hold five replicas of a partition."""
     traffic.admin.create_topics([NewTopic("wide", 1, 5)])["wide"].result(LIMIT_S)
     until("the topic is known", lambda: ("wide", 0) in traffic.replicas())
@@ -99,7 +99,7 @@ def scale_down_refused(release: Release, traffic: Traffic) -> None:
     traffic.await_even(range(5))
 
 
-def scale_down(release: Release, traffic: Traffic) -> None:
+def scale_down(release: Release, traffic: ProducerAndGroup) -> None:
     """The hook drains the brokers before their pods go. Their volumes stay."""
     leaving = [release.pod(3), release.pod(4)]
     with release.at_most_down(2):
@@ -110,14 +110,14 @@ def scale_down(release: Release, traffic: Traffic) -> None:
     release.await_well(VOTERS)
 
 
-def scale_up_again(release: Release, traffic: Traffic) -> None:
+def scale_up_again(release: Release, traffic: ProducerAndGroup) -> None:
     """The brokers that were removed return on their old volumes."""
     before = [data_of(release.pod(number)) for number in (3, 4)]
     scale_up(release, traffic)
     assert [data_of(release.pod(number)) for number in (3, 4)] == before
 
 
-def emptied_volume(release: Release, traffic: Traffic) -> None:
+def emptied_volume(release: Release, traffic: ProducerAndGroup) -> None:
     """The first voter gets a new volume. It founds no second cluster, takes its own place, and leads again."""
     old = release.pod(0)
     with release.at_most_down(1):
@@ -128,7 +128,7 @@ def emptied_volume(release: Release, traffic: Traffic) -> None:
     release.await_well(VOTERS)
 
 
-def installed_again(release: Release, traffic: Traffic) -> None:
+def installed_again(release: Release, traffic: ProducerAndGroup) -> None:
     """The volumes outlive the release. The same clients go on, with pods and Services at new addresses."""
     release.uninstall()
     release.install(**release.values)
@@ -159,6 +159,3 @@ def revision_of(pod: Pod) -> str:
 
 def data_of(pod: Pod) -> Path:
     return pod.sandbox.volumes["data"]
-
-
-CASES = [life_cycle]

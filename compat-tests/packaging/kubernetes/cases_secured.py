@@ -7,19 +7,19 @@ from pathlib import Path
 from confluent_kafka import KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 
-from harness.cases import LIMIT_S, until
 from harness.report import Report
 from harness.stores import KEY, must
+from harness.waiting import LIMIT_S, until
 from harness.web import Web, basic
 from release import NAME, Release, succeeded
-from traffic import QUIET, Traffic
+from traffic import QUIET, ProducerAndGroup
 
 # They have what JAAS, a properties file, a shell and Kubernetes each take for their own.
 PASSWORDS = {"admin": 'a "quoted" \\ $(HOME) ${x}; #1', "alice": "alice's=secret"}
 NODES = 'of the "nodes" \\'
 
 
-def secured(work: Path, report: Report) -> None:
+def test_secured(work: Path, report: Report) -> None:
     """The certificate is renewed without a restart, and the hook drains a broker as the nodes' user."""
     with Release(work) as release:
         issue(work, release)
@@ -27,7 +27,7 @@ def secured(work: Path, report: Report) -> None:
         release.install(replicas=4, tls={"enabled": True, "existingSecret": "certificate"},
                         sasl={"enabled": True, "nodePassword": NODES, "users": users},
                         acls={"enabled": True, "superUsers": ["admin"]})
-        with Traffic(release.bootstrap, report, login(work, "admin")) as traffic:
+        with ProducerAndGroup(release.bootstrap, report, login(work, "admin")) as traffic:
             traffic.await_even(range(4))
             assert_rights(work, release)
             succeeded(release.helm("test", NAME))
@@ -46,7 +46,7 @@ def secured(work: Path, report: Report) -> None:
             release.await_well([0, 1, 2])
 
 
-def existing_passwords(work: Path, report: Report) -> None:
+def test_existing_passwords(work: Path, report: Report) -> None:
     """The passwords are in the user's Secret, with line ends. Clients have PLAIN and SCRAM, and need a certificate."""
     with Release(work) as release:
         issue(work, release)
@@ -56,7 +56,8 @@ def existing_passwords(work: Path, report: Report) -> None:
                         sasl={"enabled": True, "existingSecret": "passwords", "mechanisms": ["PLAIN", "SCRAM-SHA-512"],
                               "users": [{"name": name} for name in PASSWORDS]})
         identity = {"ssl.key.location": str(work / "tls.key"), "ssl.certificate.location": str(work / "tls.crt")}
-        with Traffic(release.bootstrap, report, {**login(work, "admin"), **identity, "sasl.mechanism": "PLAIN"}):
+        plain = {**login(work, "admin"), **identity, "sasl.mechanism": "PLAIN"}
+        with ProducerAndGroup(release.bootstrap, report, plain):
             scram = {"bootstrap.servers": release.bootstrap, **QUIET, **login(work, "admin")}
             assert len(AdminClient({**scram, **identity}).list_topics(timeout=LIMIT_S).brokers) == 3
             errors: list[KafkaError] = []
@@ -98,6 +99,3 @@ def shown(work: Path, host: str, port: int) -> bytes | None:
     context = ssl.create_default_context(cafile=work / "ca.crt")
     with context.wrap_socket(socket.create_connection((host, port), LIMIT_S), server_hostname=host) as connection:
         return connection.getpeercert(binary_form=True)
-
-
-CASES = [secured, existing_passwords]

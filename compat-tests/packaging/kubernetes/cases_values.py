@@ -5,7 +5,6 @@ from collections.abc import Callable
 from pathlib import Path
 
 from control_plane import Object
-from harness.report import Report
 from release import CHART, NAME, Release, succeeded
 
 ONE = {"replicas": 1, "controllers": {"count": 1}}
@@ -65,7 +64,7 @@ FOREIGN_KINDS = {"Certificate": "cert-manager.io", "PodMonitor": "monitoring.cor
                  "PrometheusRule": "monitoring.coreos.com"}
 
 
-def forms_of_values(work: Path, report: Report) -> None:
+def test_forms_of_values(work: Path) -> None:
     """The server accepts every object, hooks too, without an unknown field and at the level "restricted"."""
     release = Release(work)
     release.kubectl("create", "--filename=-", given="".join(json.dumps(definition(kind)) for kind in FOREIGN_KINDS))
@@ -78,7 +77,7 @@ def forms_of_values(work: Path, report: Report) -> None:
     release.uninstall()
 
 
-def bad_values(work: Path, report: Report) -> None:
+def test_bad_values(work: Path) -> None:
     release = Release(work)
     for values, words in MISTAKES:
         done = release.helm("install", NAME, CHART, values=values)
@@ -108,6 +107,3 @@ def definition(kind: str) -> Object:
             "metadata": {"name": f"{plural}.{group}"},
             "spec": {"group": group, "scope": "Namespaced", "names": {"kind": kind, "plural": plural},
                      "versions": [{"name": "v1", "served": True, "storage": True, "schema": anything}]}}
-
-
-CASES = [forms_of_values, bad_values]

@@ -15,8 +15,8 @@ from dataclasses import dataclass
 from pathlib import Path
 
 from control_plane import Object
-from harness.cases import until
 from harness.stores import must, run
+from harness.waiting import until
 from network import DOMAIN, PodNetwork, resolv_conf
 
 DOCKER = Path(__file__).resolve().parents[3] / "docker"

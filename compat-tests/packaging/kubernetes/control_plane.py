@@ -14,8 +14,8 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
-from harness.cases import LIMIT_S, until
 from harness.stores import KEY, must
+from harness.waiting import LIMIT_S, until
 from network import SERVICE_RANGE
 
 Object = dict[str, Any]  # a resource, or a part of one, as the API has it

@@ -12,8 +12,8 @@ from typing import Self
 import network
 from container import DOCKER, Container
 from control_plane import ControlPlane, Object, Refused
-from harness.cases import LIMIT_S, until
 from harness.report import log
+from harness.waiting import LIMIT_S, until
 from kubelet import Kubelet
 from pod import Pod
 from services import Services

@@ -9,8 +9,8 @@ from confluent_kafka import Consumer, KafkaError, KafkaException
 from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness import load
-from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 TOPIC, PARTITIONS = "orders", 10
 RECORD_BYTES, PAUSE_S = 200, 0.01
@@ -21,7 +21,7 @@ PRODUCER = {"acks": "all", "enable.idempotence": True, "message.timeout.ms": 300
 QUIET = {"log_level": 2}
 
 
-class Traffic:
+class ProducerAndGroup:
     """The topic has the cluster's default number of replicas. At the end, every record must be in it exactly once."""
 
     def __init__(self, bootstrap: str, report: Report, login: Mapping[str, str] | None = None) -> None:

@@ -20,9 +20,9 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parents[2]))
 
 from harness.broker import exit_on_sigterm  # noqa: E402
-from harness.cases import until  # noqa: E402
 from harness.report import Report  # noqa: E402
 from harness.seed import SEED  # noqa: E402
+from harness.waiting import until  # noqa: E402
 from harness.web import Site, Web  # noqa: E402
 
 CLIENTS = 8

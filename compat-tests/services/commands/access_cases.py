@@ -9,14 +9,14 @@ from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness.cases import LIMIT_S
 from harness.report import Report
+from harness.waiting import LIMIT_S
 from harness.web import Site, Web, basic, password
 
 SCHEMA = {"schema": '"string"'}
 
 
-def access_commands(work: Path, report: Report) -> None:
+def test_access_commands(work: Path, report: Report) -> None:
     """On one secured node."""
     with Site(work, secured=True) as site:
         for part in (_users, _typed_password, _acls, _roles, _presets):
@@ -24,7 +24,7 @@ def access_commands(work: Path, report: Report) -> None:
                 part(site)
 
 
-def access_without_authorizer(work: Path, _report: Report) -> None:
+def test_access_without_authorizer(work: Path) -> None:
     """ACLs and roles are explained; users work all the same."""
     with Site(work) as site:
         for words in ("acls", "roles", "acls add --principal User:a --operation read --topic t"):
@@ -34,7 +34,7 @@ def access_without_authorizer(work: Path, _report: Report) -> None:
         assert "has no authorizer" in site.web("console").get("/roles").body.decode()
 
 
-def roles_where_all_is_open(work: Path, _report: Report) -> None:
+def test_roles_where_all_is_open(work: Path) -> None:
     """A role that would close resources to other clients is created only after a question."""
     authorizer = "org.apache.kafka.metadata.authorizer.StandardAuthorizer"
     with Site(work, settings={"authorizer.class.name": authorizer, "allow.everyone.if.no.acl.found": "true"}) as site:
@@ -189,6 +189,3 @@ def _presets(site: Site) -> None:
     member("security-admin")
     console = Web(site.url("console"), basic("the-security-admin"))
     assert "Create role" in console.get("/roles").body.decode()
-
-
-CASES = [access_commands, access_without_authorizer, roles_where_all_is_open]

@@ -6,8 +6,8 @@ import signal
 import subprocess
 from pathlib import Path
 
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+import pytest
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 WRONG_LINES = {
@@ -41,7 +41,7 @@ def _ends(process: "subprocess.Popen[str]", code: int, text: str) -> None:
     assert process.returncode == code and text in said, (process.returncode, said)
 
 
-def drain_refusals(work: Path, _report: Report) -> None:
+def test_drain_refusals(work: Path) -> None:
     """On one secured node, which has nowhere to drain to."""
     with Site(work, secured=True) as site:
         site.ottla("topics", "create", "orders")
@@ -72,7 +72,8 @@ def drain_refusals(work: Path, _report: Report) -> None:
         assert site.ottla("balance", "--wait").endswith("The cluster is balanced.\n")
 
 
-def drain_endings(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_drain_endings(work: Path) -> None:
     """A wait is interrupted, is cancelled, and outlasts its bootstrap broker; the active controller removes itself."""
     site = Site(work, 3)
     assert site.cluster
@@ -106,7 +107,3 @@ def drain_endings(work: Path, _report: Report) -> None:
         again = [os.environ["OTTLA_BIN"], "drain", str(leader), "--remove", "--bootstrap-server"]
         ended = subprocess.run([*again, site.node(leader).bootstrap], capture_output=True, timeout=LIMIT_S, check=True)
         assert ended.stdout.decode() == f"Broker {leader} is already removed.\n", ended
-
-
-CASES = [drain_refusals]
-FULL = [drain_endings]

@@ -7,8 +7,7 @@ import struct
 import time
 from pathlib import Path
 
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Site, Web
 
 SETTINGS = {"ottla.sasl.oauthbearer.groups.claim": "realm_access.roles", "delegation.token.secret.key": "secret",
@@ -60,7 +59,7 @@ def _string(text: str) -> bytes:
     return struct.pack(">h", len(text)) + text.encode()
 
 
-def groups_of_tokens(work: Path, _report: Report) -> None:
+def test_groups_of_tokens(work: Path) -> None:
     """Only a group of her token allows alice anything."""
     with Site(work, 3, SETTINGS, secured=True) as site:
         site.ottla("acls", "add", "--principal", "Group:interns", "--deny", "--operation", "all", "--topic", "shop-1")
@@ -95,6 +94,3 @@ def _through_the_proxy(site: Site) -> None:
     assert produce(["sales"]) == (200, [0, 0, 0])
     assert [produce(groups)[0] for groups in ([], ["sales", "interns"], ["sales", 1])] == [403, 403, 401]
     assert produce("sales") == (200, [1, 1, 1])
-
-
-CASES = [groups_of_tokens]

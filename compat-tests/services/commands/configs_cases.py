@@ -8,9 +8,9 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 from harness.broker import Broker, Target, free_ports
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 COMMANDS = ("topics produce consume groups configs acls users roles status clients refusals api-versions cluster-id "
@@ -43,7 +43,7 @@ def _completed(line: str) -> list[str]:
     return subprocess.check_output(["bash", "-c", script, os.environ["OTTLA_BIN"], *line.split()], text=True).split()
 
 
-def help_and_completion(_work: Path, _report: Report) -> None:
+def test_help_and_completion() -> None:
     """Every command is listed and explained; bash completes commands and flags; lost output is a failure."""
     listed = re.findall(r"^  ([a-z-]+)  +[A-Z]", _ottla("--help"), re.MULTILINE)
     assert set(COMMANDS) <= set(listed) and not any(name.startswith("kafka-") for name in listed), listed
@@ -63,7 +63,7 @@ def help_and_completion(_work: Path, _report: Report) -> None:
         assert ended.returncode == 1 and b"cannot write the output" in ended.stderr, ended
 
 
-def profiles(work: Path, _report: Report) -> None:
+def test_profiles(work: Path) -> None:
     """A profile names the cluster and the login, however it was saved. A flag wins over it."""
     folder, home = work / ".config/ottla/profiles", str(work)
     assert f"{folder}/prod.properties does not exist" in _ottla("topics", "--profile", "prod", code=1, HOME=home)
@@ -88,7 +88,8 @@ def profiles(work: Path, _report: Report) -> None:
         assert "(hidden)" in shown and "admin-secret" not in shown
 
 
-def unreachable_cluster(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_unreachable_cluster(work: Path) -> None:
     """A command says soon that nothing listens, or that the listener may need a login."""
     closed = f"127.0.0.1:{free_ports(1)[0]}"
     assert f"no broker is reachable: {closed}" in _ottla("topics", "--bootstrap-server", closed, code=1)
@@ -96,7 +97,7 @@ def unreachable_cluster(work: Path, _report: Report) -> None:
         assert "security.protocol" in _ottla("topics", "--bootstrap-server", site.bootstrap, code=1)
 
 
-def topic_commands(work: Path, _report: Report) -> None:
+def test_topic_commands(work: Path) -> None:
     """Topics are created, listed, described and deleted without Kafka's flags."""
     with _broker(work) as profile:
         def topics(*words: str, code: int = 0) -> str:
@@ -123,7 +124,7 @@ def topic_commands(work: Path, _report: Report) -> None:
         until("the deletion", lambda: topics("--json") == "[]\n")
 
 
-def config_commands(work: Path, _report: Report) -> None:
+def test_config_commands(work: Path) -> None:
     """Settings of every owner are set, shown with their source, and deleted; so are quotas."""
     with _broker(work) as profile:
         def configs(line: str, code: int = 0) -> str:
@@ -165,7 +166,3 @@ def config_commands(work: Path, _report: Report) -> None:
                                 ("get --topic orders retention", 1, "no setting retention"),
                                 ("--broker 7", 1, "broker 7"), ("set --user a rate=1", 1, "producer_byte_rate")):
             assert why in configs(line, code), line
-
-
-CASES = [help_and_completion, profiles, topic_commands, config_commands]
-FULL = [unreachable_cluster]

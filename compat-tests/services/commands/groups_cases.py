@@ -7,9 +7,8 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from harness.cases import LIMIT_S, until
-from harness.report import Report
 from harness.site_groups import add_worker, commit, committed, consumer, fill, sharer, streamer
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 HAS_FACTS = os.environ["OTTLA_TARGET"] != "kafka"
@@ -25,7 +24,7 @@ def rows(output: str) -> list[str]:
     return [" ".join(line.split()) for line in output.splitlines()]
 
 
-def groups_of_all_types(work: Path, _report: Report) -> None:
+def test_groups_of_all_types(work: Path) -> None:
     """Each type is listed and described, refuses changes while it has a member, and takes them afterwards."""
     with Site(work) as site:
         assert site.ottla("groups") == ""
@@ -67,7 +66,7 @@ def groups_of_all_types(work: Path, _report: Report) -> None:
             assert f"group {group} does not exist" in site.ottla("groups", "describe", group, code=1)
 
 
-def groups_seek(work: Path, _report: Report) -> None:
+def test_groups_seek(work: Path) -> None:
     """Every target and scope; nothing changes without a yes, or after the group has moved."""
     with Site(work) as site:
         fill(site, "orders")
@@ -115,7 +114,7 @@ def answered(site: Site, answer: str, meanwhile: list[int] | None) -> str:
     return said
 
 
-def groups_rights(work: Path, _report: Report) -> None:
+def test_groups_rights(work: Path) -> None:
     """A refusal is never a success, and a reset that was made in part says so."""
     with Site(work, secured=True) as site:
         for topic in ("open", "closed"):
@@ -130,6 +129,3 @@ def groups_rights(work: Path, _report: Report) -> None:
         said = site.ottla("groups", "seek", "g", "--to", "earliest", "--yes", user="nobody", code=1)
         assert "rejected the change for closed-0" in said and "offsets of 1 other partition" in said, said
         assert [committed(site, "g", topic, 1) for topic in ("open", "closed")] == [[0], [5]]
-
-
-CASES = [groups_of_all_types, groups_seek, groups_rights]

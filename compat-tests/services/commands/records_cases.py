@@ -14,11 +14,12 @@ from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import NewPartitions, NewTopic, OffsetSpec
 
-from harness.cases import LIMIT_S, until
 from harness.report import Report, Unavailable
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 QUICK = {"group.initial.rebalance.delay.ms": "0", "offsets.topic.num.partitions": "1",
@@ -98,7 +99,7 @@ def numbered(count: int) -> bytes:
     return "".join(f"{number}\n" for number in range(count)).encode()
 
 
-def produce_lines(work: Path, _: Report) -> None:
+def test_produce_lines(work: Path) -> None:
     """Keys, headers, tombstones and codecs; files as people save them; a line is sent without waiting for the next."""
     with Site(work) as site:
         for topic in ("keyed", "by-librdkafka"):
@@ -132,7 +133,7 @@ def produce_lines(work: Path, _: Report) -> None:
             assert producer.wait(LIMIT_S) == 130 and b"1 record was written" in line_of(producer.stderr)
 
 
-def produce_errors(work: Path, _: Report) -> None:
+def test_produce_errors(work: Path) -> None:
     """An error names its line and counts what is stored. Batches fit a small limit, also one that may not be seen."""
     with Site(work, settings={"auto.create.topics.enable": "false"}, secured=True) as site:
         for topic in ("small", "blind", "plain"):
@@ -160,7 +161,7 @@ def produce_errors(work: Path, _: Report) -> None:
         assert "AUTHORIZATION_FAILED" in site.ottla("consume", "blind", "-b", user="nobody", code=1)
 
 
-def json_loses_nothing(work: Path, _: Report) -> None:
+def test_json_loses_nothing(work: Path) -> None:
     """`consume --json | produce --json` makes a copy, and lines that people write keep their numbers."""
     with Site(work) as site:
         for topic, partitions in (("source", 3), ("copy", 3), ("narrow", 1)):
@@ -190,7 +191,7 @@ def json_loses_nothing(work: Path, _: Report) -> None:
         assert site.ottla("consume", "typed", "--last", "1", "--json").endswith(odd)
 
 
-def consume_ranges(work: Path, _: Report) -> None:
+def test_consume_ranges(work: Path) -> None:
     """Offsets, times and the last records, also where transactions leave offsets without records."""
     with Site(work, settings=QUICK) as site:
         def read(*words: str, topic: str = "hours") -> str:
@@ -226,7 +227,7 @@ def consume_ranges(work: Path, _: Report) -> None:
         assert read("--last", "2", "--isolation-level", "read_uncommitted", topic="ledger") == "x open"
 
 
-def consume_ends(work: Path, _: Report) -> None:
+def test_consume_ends(work: Path) -> None:
     """Signals, a closed pipe, a full disk and a terminal. A group gets only the offsets of what was printed."""
     with Site(work, settings=QUICK) as site:
         site.ottla("produce", "t", given=numbered(10))
@@ -263,7 +264,8 @@ def consume_ends(work: Path, _: Report) -> None:
             assert line_of(consumer.stdout) == b"\x1b[2J\xff"
 
 
-def consume_follows(work: Path, _: Report) -> None:
+@pytest.mark.full
+def test_consume_follows(work: Path) -> None:
     """A consumer and a producer go on through a restart; the consumer finds a new partition."""
     with Site(work) as site:
         create(site, "t")
@@ -282,7 +284,8 @@ def consume_follows(work: Path, _: Report) -> None:
             assert consumer.wait(LIMIT_S) == 0
 
 
-def records_through_failovers(work: Path, _: Report) -> None:
+@pytest.mark.full
+def test_records_through_failovers(work: Path) -> None:
     """Every line is stored and printed once, in the order of its key, while each of three nodes is killed."""
     with Site(work, nodes=3) as site:
         create(site, "t", 6)
@@ -301,7 +304,8 @@ def records_through_failovers(work: Path, _: Report) -> None:
         assert sum(ends(site, "t")) == 6000
 
 
-def consume_beside_kcat(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_consume_beside_kcat(work: Path, report: Report) -> None:
     """Measures `ottla produce`, and `ottla consume` beside kcat. Both consumers must print the same lines."""
     if not shutil.which("kcat"):
         raise Unavailable("kcat is not installed")
@@ -330,7 +334,7 @@ def consume_beside_kcat(work: Path, report: Report) -> None:
             assert len(measure(f"consume-json-{codec}", ottla, "consume", codec, "--to", "end", "--json", at)) == count
 
 
-def console_tools_differ(work: Path, _: Report) -> None:
+def test_console_tools_differ(work: Path) -> None:
     """Where the `kafka-console-*` commands differ from Kafka's tools on purpose, and what they refuse by name."""
     with Site(work) as site:
         site.ottla("produce", "t", "--tombstones", given=b"k\n")
@@ -352,7 +356,3 @@ def console_tools_differ(work: Path, _: Report) -> None:
         site.ottla("kafka-console-producer", "--topic", "turns", "--command-property", in_turn, "--reader-property",
                    "parse.key=true", "--reader-property", "acks=all", given=b"k\tv\n" * 7)
         assert ends(site, "turns") == [3, 2, 2]
-
-
-CASES = [produce_lines, produce_errors, json_loses_nothing, consume_ranges, consume_ends, console_tools_differ]
-FULL = [consume_follows, records_through_failovers, consume_beside_kcat]

@@ -8,12 +8,12 @@ from contextlib import suppress
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness.cases import LIMIT_S, until
 from harness.refused import paste, produce, refusal, settings_of
-from harness.report import Report
 from harness.teller import Teller
+from harness.waiting import LIMIT_S, until
 from harness.web import SCRAM_USER, Site, Web, basic
 
 SMALL = {"transaction.state.log.num.partitions": "1", "offsets.topic.num.partitions": "1"}
@@ -80,7 +80,7 @@ def _logins_are_told_without_secrets(site: Site) -> None:
     assert "hunter" not in site.ottla("refusals", "--json")
 
 
-def refusals_of_rights(work: Path, _report: Report) -> None:
+def test_refusals_of_rights(work: Path) -> None:
     """The printed commands lead a consumer and a denied producer to their rights. Logins, over TLS. Who sees what."""
     with Site(work, settings=SMALL, tls=True) as site:
         _create(site, "orders")
@@ -117,7 +117,7 @@ def _producers_out_of_turn(site: Site) -> None:
     assert "was fenced" in refusal(site, api="EndTxn")["reason"]
 
 
-def refusals_of_requests(work: Path, _report: Report) -> None:
+def test_refusals_of_requests(work: Path) -> None:
     """Versions, sizes, protocols, invalid records, sequences, fencing and quotas; and the list of clients."""
     with Site(work, settings={**SMALL, "socket.request.max.bytes": "1000000"}) as site:
         _create(site, "orders")
@@ -145,7 +145,8 @@ def refusals_of_requests(work: Path, _report: Report) -> None:
         assert "topic order does not exist" in site.ottla("clients", "--topic", "order", code=1)
 
 
-def refusals_of_replicas(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_refusals_of_replicas(work: Path) -> None:
     """A partition with too few replicas in sync says how many it has, and how many it needs."""
     with Site(work, nodes=3) as site:
         _create(site, "ledger", 3, config={"min.insync.replicas": "3"})
@@ -154,7 +155,3 @@ def refusals_of_replicas(work: Path, _report: Report) -> None:
         until("the refusal", lambda: produce(settings, "ledger") == "NOT_ENOUGH_REPLICAS")
         reason = refusal(site, error="NOT_ENOUGH_REPLICAS")["reason"]
         assert reason == "Only 2 of 3 replicas of ledger-0 are in sync, but min.insync.replicas is 3", reason
-
-
-CASES = [refusals_of_rights, refusals_of_requests]
-FULL = [refusals_of_replicas]

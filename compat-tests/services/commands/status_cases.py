@@ -6,10 +6,10 @@ import signal
 import subprocess
 from pathlib import Path
 
+import pytest
 from harness import data_incidents
-from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 
@@ -48,7 +48,7 @@ def check_abort(site: Site) -> None:
     assert data_incidents.read_committed(site, "orders", "shipping", 1) == [b"held"]
 
 
-def status_keys_and_transactions(work: Path, _report: Report) -> None:
+def test_status_keys_and_transactions(work: Path) -> None:
     """One node is well; a hot key and a transaction that is left open are each explained by one command."""
     with Site(work, 1, data_incidents.UNVERIFIED) as site:
         assert site.ottla("transactions") == "No open transactions.\n"
@@ -72,7 +72,8 @@ def status_keys_and_transactions(work: Path, _report: Report) -> None:
         assert data_incidents.read_committed(site, "payments", "billing", 2) == [b"pending", b"held"]
 
 
-def status_with_a_dedicated_controller(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_status_with_a_dedicated_controller(work: Path) -> None:
     """The exit code follows the state: well, a broker down, and no quorum."""
     cluster = Cluster(work, 1, brokers=3)
     cluster.node(1).settings["process.roles"] = "controller"
@@ -89,7 +90,3 @@ def status_with_a_dedicated_controller(work: Path, _report: Report) -> None:
         assert "orders-0: 2 of 3 replicas in sync" in said and "not now" in said, said
         cluster.node(1).signal(signal.SIGSTOP)
         status_until(entry, 4, "The quorum is lost")
-
-
-CASES = [status_keys_and_transactions]
-FULL = [status_with_a_dedicated_controller]

@@ -6,9 +6,8 @@ import subprocess
 from pathlib import Path
 
 from harness import load, tiered
-from harness.cases import until
-from harness.report import Report
 from harness.tiered import PARTITIONS, RECORD_BYTES, RECORDS
+from harness.waiting import until
 from harness.web import Site
 
 
@@ -29,7 +28,7 @@ def status(site: Site, *words: str) -> str:
     return str(until("the cluster is well", well))
 
 
-def status_of_the_tier(work: Path, _report: Report) -> None:
+def test_status_of_the_tier(work: Path) -> None:
     """Three leaders add up to one row, and a topic that is neither tiered nor encrypted has none."""
     with Site(work, 3, tiered.tier_settings(work) | tiered.root_key(work)) as site:
         load.create_topic(site.bootstrap, "plain", 1)
@@ -54,7 +53,7 @@ def status_of_the_tier(work: Path, _report: Report) -> None:
         assert "topic missing does not exist" in site.ottla("status", "--topic", "missing", code=1)
 
 
-def rights_to_see_the_tier(work: Path, _report: Report) -> None:
+def test_rights_to_see_the_tier(work: Path) -> None:
     """The bucket needs Describe on the cluster, and a topic Describe on itself."""
     with Site(work, 1, tiered.tier_settings(work), secured=True) as site:
         for topic in ("orders", "salaries"):
@@ -63,6 +62,3 @@ def rights_to_see_the_tier(work: Path, _report: Report) -> None:
         seen = until("the topic", lambda: json.loads(site.ottla("status", "--json", user="nobody")).get("tier"))
         assert seen["bucket"] is None and list(seen["topics"]) == ["orders"], seen
         site.ottla("status", "--topic", "salaries", user="nobody", code=1)
-
-
-CASES = [status_of_the_tier, rights_to_see_the_tier]

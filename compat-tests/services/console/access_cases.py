@@ -1,9 +1,7 @@
 """The pages of users, roles and ACLs."""
 
-from pathlib import Path
 
-from harness.cases import until
-from harness.report import Report
+from harness.waiting import until
 from harness.web import Web, basic
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
@@ -15,7 +13,7 @@ def _logs_in(user: str, secret: str) -> bool:
     return Web(site().url("registry", 2), basic(user, secret)).get("/subjects").status != 401
 
 
-def users_and_roles(_work: Path, _report: Report) -> None:
+def test_users_and_roles() -> None:
     """A user is created, gets a role that is made from a preset, loses it, and is deleted."""
     user, role = f"u{MARKUP}", f"r/..{MARKUP}"
     with Tab() as tab:
@@ -90,7 +88,7 @@ def _delete_role(tab: Tab, role: str) -> None:
     expect(tab.row(role)).to_have_count(0)
 
 
-def acl_pages(_work: Path, _report: Report) -> None:
+def test_acl_pages() -> None:
     """ACLs are added, found and removed one operation at a time. A reader gets no buttons."""
     principal = f"User:a{MARKUP}"
     with Tab() as tab:
@@ -120,6 +118,3 @@ def acl_pages(_work: Path, _report: Report) -> None:
         expect(tab.row(principal)).to_have_count(0)
     seen = site().web("console", 2, "reader").get("/acls").body.decode()
     assert "User:reader" in seen and "Remove" not in seen and "Add ACLs" not in seen
-
-
-CASES = [users_and_roles, acl_pages]

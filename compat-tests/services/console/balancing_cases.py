@@ -2,7 +2,6 @@
 
 from pathlib import Path
 
-from harness.report import Report
 from harness.web import Site
 from playwright.sync_api import expect
 from stage import Tab
@@ -18,7 +17,7 @@ def _drain(tab: Tab, broker: int) -> None:
     expect(tab.page.get_by_role("heading", name=f"Drain broker {broker}")).to_be_visible()
 
 
-def drain_and_run(work: Path, _report: Report) -> None:
+def test_drain_and_run(work: Path) -> None:
     """A drain empties a broker and a run fills it again. Each shows its plan first, and can be cancelled."""
     with Site(work, 3) as own, Tab(None, own.url("console") + "/") as tab:
         own.ottla("topics", "--create", "--topic", "orders", "--replica-assignment", "1:2,2:3,3:1,1:3,2:1,3:2")
@@ -59,6 +58,3 @@ def drain_and_run(work: Path, _report: Report) -> None:
         tab.audit("balancing-moving")
         tab.press("Cancel run")
         tab.shows("Balancing run stopped", "The cluster is unbalanced")
-
-
-CASES = [drain_and_run]

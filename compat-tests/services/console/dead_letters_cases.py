@@ -3,10 +3,10 @@
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka import AcknowledgeType, ShareConsumer
 from confluent_kafka.admin import AlterConfigOpType, ConfigEntry, ConfigResource, ResourceType
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
@@ -20,7 +20,7 @@ def _letter(source: str, offset: int, error: str) -> dict[str, Any]:
     return {"key": f"k{offset}", "value": f'{{"invoice":{offset}}}', "headers": headers, "partition": 0}
 
 
-def dead_letters(_work: Path, _report: Report) -> None:
+def test_dead_letters() -> None:
     """Letters are grouped by cause; one cause goes back, and not the letter that came after the dry run."""
     create(1, "invoices", "invoices-dlq")
     sender = producer()
@@ -56,7 +56,8 @@ def dead_letters(_work: Path, _report: Report) -> None:
     assert sent == [(f"k{it}".encode(), [("trace", b"t"), ("ottla.redrive.attempts", b"1")]) for it in range(3)], sent
 
 
-def redrive_by_hand(_work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_redrive_by_hand() -> None:
     """Any topic can be chosen. A run that is stopped is finished without the script, and sends no letter twice."""
     create(1, "parcels", "parked")
     write("parked", ({"value": str(it)} for it in range(60)))
@@ -84,7 +85,8 @@ def redrive_by_hand(_work: Path, _report: Report) -> None:
     assert [it.value() for it in read("parcels")] == [str(it).encode() for it in range(60)]
 
 
-def letters_of_a_share_group(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_letters_of_a_share_group(work: Path) -> None:
     """The topic that a share group names is found whatever its name, and a letter without a copy has its original."""
     settings = {"errors.deadletterqueue.topic.name.prefix": "", "share.coordinator.state.topic.num.partitions": "1"}
     with Site(work, settings=settings) as nodes, Tab(None, nodes.url("console") + "/") as tab:
@@ -102,7 +104,3 @@ def letters_of_a_share_group(work: Path, _report: Report) -> None:
         expect(tab.row("given-up")).to_contain_text("share group workers")
         tab.go("topics/given-up/records/0/0")
         tab.shows("Original value", "a poisoned job")
-
-
-CASES = [dead_letters]
-FULL = [redrive_by_hand, letters_of_a_share_group]

@@ -1,13 +1,11 @@
 """What all pages share: the login, the menu, the refresh, the theme."""
 
-from pathlib import Path
 
-from harness.report import Report
 from playwright.sync_api import expect
 from stage import MARKUP, Tab
 
 
-def login(_work: Path, _report: Report) -> None:
+def test_login() -> None:
     """A link leads through the login to its page; after logging out the session is gone."""
     with Tab(None) as tab:
         tab.go("topics?q=a%2Fb")
@@ -26,6 +24,3 @@ def login(_work: Path, _report: Report) -> None:
         tab.context.add_cookies(cookies)
         tab.go("topics")
         expect(tab.page.get_by_role("heading", name="Log in")).to_be_visible()
-
-
-CASES = [login]

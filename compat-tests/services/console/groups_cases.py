@@ -1,10 +1,9 @@
 """The pages of groups: all four types and Kafka Connect's, resetting offsets, deleting."""
 
 import time
-from pathlib import Path
 from urllib.parse import quote
 
-from harness.report import Report
+import pytest
 from harness.site_groups import add_worker, append, commit, committed, consumer, fill, sharer, streamer
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
@@ -15,7 +14,7 @@ def group_page(group: str, page: str = "group") -> str:
     return f"groups/{page}?id={quote(group, safe='')}"
 
 
-def groups_shown(_work: Path, _report: Report) -> None:
+def test_groups_shown() -> None:
     """The list, the page of each type, and the groups of a topic."""
     nodes, odd = site(), f"shown/../{MARKUP}"
     fill(nodes, "shown-orders", 3, 40, int(time.time() * 1000) - 9_000_000)
@@ -51,7 +50,7 @@ def groups_shown(_work: Path, _report: Report) -> None:
         tab.shows(f"Group {MARKUP} not found")
 
 
-def groups_reset(_work: Path, _report: Report) -> None:
+def test_groups_reset() -> None:
     """What is applied is what was previewed, and only while the group stands where it stood."""
     nodes, group = site(), f"reset {MARKUP}"
     fill(nodes, "reset-orders")
@@ -83,7 +82,8 @@ def groups_reset(_work: Path, _report: Report) -> None:
         assert committed(nodes, group, "reset-orders") == [10, 8]
 
 
-def groups_deleted(_work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_groups_deleted() -> None:
     """The offsets of one topic, and then the group; a reader has no button for either."""
     nodes, group = site(), f"deleted {MARKUP}"
     for topic in ("deleted-a", "deleted-b"):
@@ -110,7 +110,8 @@ def groups_deleted(_work: Path, _report: Report) -> None:
         assert committed(nodes, group, "deleted-b", 1) == [None]
 
 
-def groups_shared(_work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_groups_shared() -> None:
     """A share group has start offsets, and is reset by an API of its own."""
     nodes = site()
     fill(nodes, "shared-jobs", 1)
@@ -125,7 +126,3 @@ def groups_shared(_work: Path, _report: Report) -> None:
         tab.press("Reset 1 partition")
         tab.shows("Reset offsets for 1 partition", "share group")
         expect(tab.row("shared-jobs")).to_contain_text("shared-jobs 0 – 3 ", use_inner_text=True)
-
-
-CASES = [groups_shown, groups_reset]
-FULL = [groups_deleted, groups_shared]

@@ -1,17 +1,15 @@
 """What the console does with addresses and forms that no page of its own has written, and what it logs of forms."""
 
 import re
-from pathlib import Path
 
-from harness.cases import until
-from harness.report import Report
+from harness.waiting import until
 from stage import site
 from topic_data import create
 
 FORM = "application/x-www-form-urlencoded"
 
 
-def sizes(_work: Path, _report: Report) -> None:
+def test_sizes() -> None:
     """An address or a form of very many parts is refused, also before a login."""
     anyone = site().web("console", user=None)
     assert [anyone.get(path).status for path in ("/login?" + "a&" * 1000, "/a" * 1001)] == [414, 414]
@@ -19,7 +17,7 @@ def sizes(_work: Path, _report: Report) -> None:
     assert site().web("console", user="nobody").post("/groups/reset", b":" * (5 << 20), kind=FORM).status == 413
 
 
-def logged_forms(_work: Path, _report: Report) -> None:
+def test_logged_forms() -> None:
     """The log names who has changed what, and who has tried."""
     create(1, "input-logged")
     for user, outcome in (("reader", "status 403"), ("admin", "Deleted topic input-logged")):
@@ -28,7 +26,7 @@ def logged_forms(_work: Path, _report: Report) -> None:
         until("the line of log", lambda: re.search(line, site().node().log.read_text()))
 
 
-def planted_parameters(_work: Path, _report: Report) -> None:
+def test_planted_parameters() -> None:
     """A link neither types the name that confirms a deletion, nor presses a button of the form that it leads to."""
     create(1, "input-planted")
     console = site().web("console")
@@ -39,6 +37,3 @@ def planted_parameters(_work: Path, _report: Report) -> None:
     until("the new value", lambda: b"123456789" in console.get(setting).body)
     answer = console.post("/topics/input-planted/records/new", b"headers=" + b"a:%0A" * 10_001, kind=FORM)
     assert answer.status == 400 and b"more than 10000 lines" in answer.body, answer
-
-
-CASES = [sizes, logged_forms, planted_parameters]

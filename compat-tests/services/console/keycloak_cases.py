@@ -9,11 +9,11 @@ from collections.abc import Iterator
 from contextlib import closing, contextmanager, suppress
 from pathlib import Path
 
+import pytest
 from confluent_kafka import admin
 from harness import nginx, toolchain
 from harness.broker import free_ports
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Site, Web
 from playwright.sync_api import expect
 from stage import Tab
@@ -93,7 +93,8 @@ def settings(issuer: str) -> dict[str, str]:
     }
 
 
-def with_keycloak(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_with_keycloak(work: Path) -> None:
     """Login, rights by a role, a session that outlasts its tokens under parallel requests, and logout at both."""
     listener = f"127.0.0.1:{free_ports(1)[0]}"
     with (closing(nginx.Nginx([listener], program=str(nginx.install()))) as front,
@@ -128,6 +129,3 @@ def with_keycloak(work: Path, _report: Report) -> None:
         expect(tab.page.locator("#kc-login")).to_be_visible()
         # The pages of Keycloak are not under test.
         tab.errors = [error for error in tab.errors if "status of 404" not in error]
-
-
-FULL = [with_keycloak]

@@ -4,13 +4,12 @@ import json
 from collections.abc import Sequence
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import ExitStack, closing
-from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka import Consumer
-from harness.cases import until
-from harness.report import Report
 from harness.site_groups import fill
+from harness.waiting import until
 from stage import Tab, site
 
 # The shortest that librdkafka allows with the broker's shortest session.
@@ -65,7 +64,7 @@ def assert_explained(groups: Sequence[str], subject: str) -> None:
         tab.audit("group-slow-consumer")
 
 
-def slow_consumer(_work: Path, _report: Report) -> None:
+def test_slow_consumer() -> None:
     """Two consumers stop polling. Two others poll as long without progress and are closed, which is no fault."""
     fill(site(), "slow-orders", 1)
     protocols = ("classic", "consumer")
@@ -83,7 +82,8 @@ def slow_consumer(_work: Path, _report: Report) -> None:
         assert (left["sentence"].endswith(" left."), left["is_fault"], left["advice"]) == (True, False, None), left
 
 
-def slow_static_member(_work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_slow_static_member() -> None:
     """A static member only falls silent, and is explained when it comes back."""
     fill(site(), "slow-static-orders", 1)
     wanted = [(f"slow-static-{it}", it, {"group.instance.id": "pod-0"}) for it in ("classic", "consumer")]
@@ -95,13 +95,10 @@ def slow_static_member(_work: Path, _report: Report) -> None:
         assert_explained([group for group, _, _ in wanted], "Static member pod-0")
 
 
-def stuck_consumer(_work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_stuck_consumer() -> None:
     """A consumer of KIP-848 that never polls again is explained when its session ends, after 45 seconds."""
     fill(site(), "stuck-orders", 1)
     with closing(reading("stuck-consumer", "stuck-orders", "consumer")):
         await_cause("stuck-consumer", "max_poll_interval")
         assert_explained(["stuck-consumer"], "Client billing")
-
-
-CASES = [slow_consumer]
-FULL = [slow_static_member, stuck_consumer]

@@ -7,8 +7,7 @@ from pathlib import Path
 from confluent_kafka import admin
 from harness import nginx
 from harness.broker import Broker, Target, free_ports
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Site, Web, password
 from playwright.sync_api import expect
 from provider import Provider
@@ -19,7 +18,7 @@ FORM = "application/x-www-form-urlencoded"
 DEFAULT_PORT = 9480
 
 
-def foreign_sites(_work: Path, _report: Report) -> None:
+def test_foreign_sites() -> None:
     """A foreign Host or Origin is refused; a link from another site works."""
     console = site().web("console")
     # nginx rejects an empty Host itself.
@@ -50,7 +49,7 @@ def foreign_sites(_work: Path, _report: Report) -> None:
         tab.errors = [error for error in tab.errors if "status of 421" not in error and "status of 403" not in error]
 
 
-def sessions_end(_work: Path, _report: Report) -> None:
+def test_sessions_end() -> None:
     """A session ends when its user's password changes, and when the user is deleted."""
     mechanism = admin.ScramMechanism.SCRAM_SHA_256
     info, console = admin.ScramCredentialInfo(mechanism, 4096), site().web("console", 3, None)
@@ -72,7 +71,7 @@ def sessions_end(_work: Path, _report: Report) -> None:
         until("the end of the session", lambda: console.get("/topics", headers=cookie).status == 401)
 
 
-def single_sign_on(work: Path, _report: Report) -> None:
+def test_single_sign_on(work: Path) -> None:
     """OIDC behind a proxy that keeps its prefix and changes Host; the token is renewed; a foreign one is refused."""
     with Provider(work / "provider") as provider, Proxy(strips=False) as front:
         settings = {**provider.settings(), "ottla.console.url": front.url}
@@ -101,7 +100,7 @@ def single_sign_on(work: Path, _report: Report) -> None:
             expect(tab.page.get_by_role("heading", name="Log in")).to_be_visible()
 
 
-def certificates(work: Path, _report: Report) -> None:
+def test_certificates(work: Path) -> None:
     """Over TLS a certificate is a login, and the cookie of a password is for https alone."""
     with Site(work, tls=True) as nodes:
         assert b"User:reader" in nodes.web("console", user="reader", login="certificate").get("/topics").body
@@ -113,7 +112,7 @@ def certificates(work: Path, _report: Report) -> None:
         assert plain.post("/login", form, kind=FORM).status == 400
 
 
-def listening(work: Path, _report: Report) -> None:
+def test_listening(work: Path) -> None:
     """The default port never stops a start. Without a login, no address is more open than a Kafka listener."""
     def start(name: str, settings: dict[str, str]) -> str:
         broker = Broker(Target.from_env(), work, settings, name)
@@ -136,6 +135,3 @@ def listening(work: Path, _report: Report) -> None:
     assert "console" not in start("off", {"ottla.console.listener": ""}).replace(str(work), "")
     log = start("open", {"ottla.console.listener": f"0.0.0.0:{port}"})
     assert "Server started" not in log and "ottla.console.anonymous.enable" in log, log
-
-
-CASES = [foreign_sites, sessions_end, single_sign_on, certificates, listening]

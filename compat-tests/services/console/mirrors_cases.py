@@ -4,9 +4,8 @@ import json
 from pathlib import Path
 
 from confluent_kafka import TopicPartition
-from harness.cases import LIMIT_S, until
-from harness.report import Report
 from harness.volume import ask
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 from playwright.sync_api import expect
 from stage import Tab
@@ -112,12 +111,9 @@ def _stop(source: Site, site: Site, tab: Tab) -> None:
     until("the end of the series", lambda: "ottla_mirror_" not in _metrics(site))
 
 
-def mirror(work: Path, _report: Report) -> None:
+def test_mirror(work: Path) -> None:
     """Three nodes copy one that has TLS and logins, through a failure, a stop, late records and a forced stop."""
     with Site(work / "source", tls=True) as source, Site(work / "copy", 3, QUICK, secured=True) as site:
         with Tab(url=site.url("console", 2) + "/") as tab:
             for step in (_begin, _fail_and_recover, _stop):
                 step(source, site, tab)
-
-
-CASES = [mirror]

@@ -6,9 +6,10 @@ import random
 import time
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Consumer
 from harness.data_incidents import create_topic
-from harness.report import Report, Skipped
+from harness.report import Skipped
 from harness.web import Site
 from stage import Tab
 from topic_data import producer
@@ -17,7 +18,8 @@ TOPICS = ["orders", "payments", "shipments", "clicks", "inventory", "audit-log"]
 TRAFFIC_S = 180
 
 
-def picture(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_picture(work: Path) -> None:
     """Traffic rises and falls, and two groups read most of it."""
     if "OTTLA_PICTURE" not in os.environ:
         raise Skipped("scripts/screenshot runs it")
@@ -38,6 +40,3 @@ def picture(work: Path, _report: Report) -> None:
         with Tab(url=site.url("console") + "/", viewport={"width": 1360, "height": 950}) as tab:
             tab.shows("The cluster is healthy", "Throughput")
             tab.page.screenshot(path=os.environ["OTTLA_PICTURE"])
-
-
-FULL = [picture]

@@ -10,14 +10,15 @@ from html import unescape
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONSerializer
 from confluent_kafka.schema_registry.protobuf import ProtobufSerializer
 from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, message_factory
-from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Site, password
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
@@ -59,7 +60,7 @@ def _download(tab: Tab, name: str) -> bytes:
     return Path(started.value.path()).read_bytes()
 
 
-def record_pages(_work: Path, _report: Report) -> None:
+def test_record_pages() -> None:
     """Pages of three partitions with markers and aborted records skip and repeat nothing; a range is downloaded."""
     create(3, "shop.orders")
     # A marker has the time of the broker, and a search by time must not end at one.
@@ -95,7 +96,7 @@ def record_pages(_work: Path, _report: Report) -> None:
         tab.shows("it is a transaction marker, was aborted, or was compacted")
 
 
-def record_contents(_work: Path, _report: Report) -> None:
+def test_record_contents() -> None:
     """Markup stays text, numbers stay exact, binary is hex, and 512 KB are cut in the list and whole on their page."""
     create(1, "contents")
     exact = f'{{"z":{LONG_MAX},"z":1.10,"note":{json.dumps(MARKUP)},"tags":["a",null]}}'
@@ -131,7 +132,7 @@ def _protobuf_payment() -> Any:
     return message_factory.GetMessageClass(added.message_types_by_name["Payment"])
 
 
-def records_with_schemas(_work: Path, _report: Report) -> None:
+def test_records_with_schemas() -> None:
     """What Confluent's serializers write is decoded and searched; the form produces what their deserializer reads."""
     create(1, "refunds")
     login = f"admin:{password('admin')}"
@@ -174,7 +175,7 @@ def records_with_schemas(_work: Path, _report: Report) -> None:
     assert (typed.key(), typed.headers()) == (MARKUP.encode(), [("a", MARKUP.encode())])
 
 
-def producing_and_following(_work: Path, _report: Report) -> None:
+def test_producing_and_following() -> None:
     """A live view shows what the form produces, says what it skips, and stops. The form's CRLF reaches no record."""
     create(2, "visits")
     with Tab() as live, Tab(java_script_enabled=False) as tab:
@@ -200,7 +201,7 @@ def producing_and_following(_work: Path, _report: Report) -> None:
         expect(live.page.locator("#rows tr").first).to_contain_text("click 274")
 
 
-def record_search(_work: Path, _report: Report) -> None:
+def test_record_search() -> None:
     """A search that is too long for one step goes on by itself, or by a link, and ends where the topic ended."""
     create(2, "logs")
     filler = {"value": b"." * 900_000, "partition": 0}
@@ -231,7 +232,8 @@ def record_search(_work: Path, _report: Report) -> None:
         tab.shows("invalid regular expression")
 
 
-def compacted_pages(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_compacted_pages(work: Path) -> None:
     """The pages of a compacted topic have each record that is left once."""
     with Site(work, settings={"log.cleaner.backoff.ms": "100"}) as nodes, Tab(None, nodes.url("console") + "/") as tab:
         eager = {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0.01"}
@@ -249,7 +251,8 @@ def compacted_pages(work: Path, _report: Report) -> None:
         assert [number for page in _walk(tab, "Older") for number in page] == list(range(11_900, -1, -100))
 
 
-def readers_that_leave(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_readers_that_leave(work: Path) -> None:
     """A node runs 32 live views and searches at once; one whose browser has left ends, and makes room."""
     with Site(work) as nodes:
         create(1, "watched", on=nodes)
@@ -264,7 +267,8 @@ def readers_that_leave(work: Path, _report: Report) -> None:
         until("room for a search", lambda: other.get("/topics/watched/records?q=a").status == 200)
 
 
-def partition_without_a_leader(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_partition_without_a_leader(work: Path) -> None:
     """The other partitions are shown and searched, the page names the one that is missing, and a download fails."""
     with Site(work, 3) as nodes, Tab(None, nodes.url("console") + "/") as tab:
         create(3, "spread", on=nodes)
@@ -275,7 +279,8 @@ def partition_without_a_leader(work: Path, _report: Report) -> None:
         assert nodes.web("console").get("/topics/spread/records/download").status == 503
 
 
-def search_beside_a_producer(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_search_beside_a_producer(work: Path, report: Report) -> None:
     """Measures the p99 of a producer during a search, as a multiple of that without one."""
     with Site(work) as nodes:
         create(4, "haystack", "steady", on=nodes)
@@ -318,7 +323,3 @@ def search_beside_a_producer(work: Path, report: Report) -> None:
     report.figure("search_speed", round(speeds[0]), "MiB/s")
     report.figure("produce_p99_alone", round(alone_ms, 2), "ms")
     report.figure("produce_p99_beside_search", round(beside_ms / alone_ms, 2), "times")
-
-
-CASES = [record_pages, record_contents, records_with_schemas, producing_and_following, record_search]
-FULL = [compacted_pages, readers_that_leave, partition_without_a_leader, search_beside_a_producer]

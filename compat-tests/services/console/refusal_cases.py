@@ -1,12 +1,10 @@
 """The pages of refusals and of clients, with two incidents: a missing ACL, and a record that is too large."""
 
-from pathlib import Path
 
 from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import AdminClient, NewTopic
-from harness.cases import LIMIT_S, until
 from harness.refused import paste, produce, refusal, settings_of
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
 
@@ -15,7 +13,7 @@ def _create(topic: str, partitions: int = 1, config: dict[str, str] | None = Non
     site().admin().create_topics([NewTopic(topic, partitions, 3, config=config or {})])[topic].result(LIMIT_S)
 
 
-def incident_missing_acl(_work: Path, _report: Report) -> None:
+def test_incident_missing_acl() -> None:
     """Page and command say which right a producer lacks, and the printed command lets it produce."""
     _create("payments")
     checkout = settings_of(site(), "checkout", "checkout-service")
@@ -45,7 +43,7 @@ def incident_missing_acl(_work: Path, _report: Report) -> None:
         tab.audit("refusals-own")
 
 
-def incident_record_too_large(_work: Path, _report: Report) -> None:
+def test_incident_record_too_large() -> None:
     """Page and command name the size, the topic and its limit, and the printed command makes room."""
     _create("thumbnails", config={"max.message.bytes": "1000"})
     uploader, value = {**site().kafka(), "client.id": "uploader"}, bytes(3000)
@@ -62,7 +60,7 @@ def incident_record_too_large(_work: Path, _report: Report) -> None:
     until("the record", lambda: not produce(uploader, "thumbnails", value))
 
 
-def refusals_of_controller_and_services(_work: Path, _report: Report) -> None:
+def test_refusals_of_controller_and_services() -> None:
     """Each broker keeps what the controller denies its client, once; and what its HTTP services deny."""
     for node in (1, 2, 3):
         made = {"topic_name": "not-theirs", "partitions_count": 1}
@@ -76,7 +74,7 @@ def refusals_of_controller_and_services(_work: Path, _report: Report) -> None:
     assert row["remedies"][0]["commands"][0].endswith("--cluster") and row["nodes"] == [3], row
 
 
-def clients(_work: Path, _report: Report) -> None:
+def test_clients() -> None:
     """A client is one row for all nodes, has a page of its own, and leaves with its connections."""
     _create("shipments", 3)
     site().allow(MARKUP, "READ", "GROUP", f"clients{MARKUP}")
@@ -111,6 +109,3 @@ def clients(_work: Path, _report: Report) -> None:
         tab.page.goto(address)
         tab.shows("This client is not connected")
     assert "warehouse" not in site().ottla("clients", user="nobody")
-
-
-CASES = [incident_missing_acl, incident_record_too_large, refusals_of_controller_and_services, clients]

@@ -6,8 +6,7 @@ from html import unescape
 from pathlib import Path
 from urllib.parse import quote, urlencode, urljoin
 
-from harness.cases import until
-from harness.report import Report
+from harness.waiting import until
 from harness.web import Answer, Site
 from topic_data import create, producer, write
 
@@ -36,7 +35,7 @@ def table() -> list[Row]:
     return [Row([int(status) for status in words[:3]], *words[3:]) for words in lines]
 
 
-def routes_have_rows(_work: Path, _report: Report) -> None:
+def test_routes_have_rows() -> None:
     """A route without a row fails."""
     sources = "".join(file.read_text() for file in (HERE.parents[2] / "src/console/pages").rglob("*.rs"))
     routes, rows = set(re.findall(r'(GET|POST) "(/[^"]*)" =>', sources)), table()
@@ -71,7 +70,7 @@ def _faults(answer: Answer, user: str | None, status: int) -> list[str]:
     return [f"{answer.request} as {user}: {fault}" for fault, holds in faults.items() if holds]
 
 
-def rights(work: Path, _report: Report) -> None:
+def test_rights(work: Path) -> None:
     """Each route without a login, and as three users. None shows a secret, or a name to a user without rights."""
     with Site(work, 3, secured=True) as site:
         create(1, "kept-topic", "kept-dlq", on=site)
@@ -101,6 +100,3 @@ def rights(work: Path, _report: Report) -> None:
                 faults += _faults(answer, user, status)
             page, page_path = answer.body.decode(errors="replace"), path
         assert not faults, "\n".join(faults)
-
-
-CASES = [routes_have_rows, rights]

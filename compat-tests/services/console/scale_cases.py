@@ -15,11 +15,12 @@ from functools import partial
 from pathlib import Path
 from statistics import median
 
+import pytest
 from bench import wire
 from confluent_kafka.admin import AclBinding, NewTopic
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
 from harness.report import Report, Unavailable
+from harness.waiting import LIMIT_S, until
 from harness.web import Site, Web, password
 from hostile.frames import frame
 from topic_data import producer
@@ -116,7 +117,8 @@ def fill(nodes: Site) -> list[str]:
     return topics
 
 
-def lists_on_a_large_node(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_lists_on_a_large_node(work: Path, report: Report) -> None:
     """Measures each list, as a user whose ACLs are looked up, and the waits of a producer meanwhile."""
     with Site(work, secured=True) as nodes, ExitStack() as ending:
         broker, topics = nodes.node(), fill(nodes)
@@ -173,7 +175,8 @@ def produce_cpu_us(broker: Broker, producers: list[wire.Connection]) -> float:
     return (broker.cpu_s() - before) / ROUND_REQUESTS * 1e6
 
 
-def cost_of_facts(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_cost_of_facts(work: Path, report: Report) -> None:
     """Measures start, idle memory and the CPU time of a small produce request, in turns with another program."""
     if "OTTLA_OLD_BIN" not in os.environ:
         raise Unavailable("OTTLA_OLD_BIN is not set")
@@ -202,6 +205,3 @@ def cost_of_facts(work: Path, report: Report) -> None:
             report.figure(f"{what}.{name}", round(median(values[name]), 1), unit)
         ratio = median(new / old for old, new in zip(values["old"], values["new"]))
         report.figure(f"{what}.ratio", round(ratio, 3), "times")
-
-
-FULL = [lists_on_a_large_node, cost_of_facts]

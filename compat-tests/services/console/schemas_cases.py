@@ -4,7 +4,7 @@ import json
 from pathlib import Path
 from typing import Any
 
-from harness.report import Report
+import pytest
 from harness.web import Site, segment
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
@@ -16,7 +16,7 @@ def _register(subject: str, name: str, fields: list[dict[str, Any]], references:
     site().registry().post(f"/subjects/{segment(subject)}/versions", {"schema": schema, "references": references}).ok()
 
 
-def schema_versions(_work: Path, _report: Report) -> None:
+def test_schema_versions() -> None:
     """A subject leads to its text, its references, and the difference between any two of its versions."""
     address = f"address/../{MARKUP}"
     _register(address, "Address", [{"name": "city", "type": "string", "doc": MARKUP}], [])
@@ -51,7 +51,8 @@ def schema_versions(_work: Path, _report: Report) -> None:
         tab.shows("requires Describe on topic 'customers'")
 
 
-def no_schemas(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_no_schemas(work: Path) -> None:
     """Without the registry's port, looking creates no topic, and bytes that begin as an id does are no error."""
     with Site(work, settings={"ottla.registry.listener": ""}) as nodes, Tab(None, nodes.url("console") + "/") as tab:
         create(1, "raw", on=nodes)
@@ -69,7 +70,3 @@ def no_schemas(work: Path, _report: Report) -> None:
         tab.shows("raw-value")
         tab.go("topics/raw/records")
         tab.shows('"by the proxy"')
-
-
-CASES = [schema_versions]
-FULL = [no_schemas]

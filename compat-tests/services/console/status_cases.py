@@ -3,10 +3,10 @@
 import signal
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Consumer, Producer
 from harness import data_incidents
-from harness.cases import until
-from harness.report import Report
+from harness.waiting import until
 from harness.web import Site
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
@@ -20,7 +20,7 @@ def opens_with(tab: Tab, path: str, text: str) -> None:
     until(text, look)
 
 
-def hot_key_and_open_transaction(_work: Path, _report: Report) -> None:
+def test_hot_key_and_open_transaction() -> None:
     """Each incident is explained by one page, and the overview has the three nodes with their quorum."""
     with data_incidents.open_transaction(site(), "transfers", f"pay{MARKUP}", f"billing{MARKUP}"), Tab() as tab:
         partition = data_incidents.hot_key(site(), "clicks", MARKUP)
@@ -53,7 +53,7 @@ def hot_key_and_open_transaction(_work: Path, _report: Report) -> None:
         assert "transfers" not in page and "Disks" not in page, page
 
 
-def hanging_transaction(work: Path, _report: Report) -> None:
+def test_hanging_transaction(work: Path) -> None:
     """An empty cluster says what to do. A transaction that hangs is aborted after a preview, and its group goes on."""
     with Site(work, 1, data_incidents.UNVERIFIED) as own, Tab(None, own.url("console") + "/") as tab:
         opens_with(tab, "", "The cluster is healthy: its node is up")
@@ -71,7 +71,8 @@ def hanging_transaction(work: Path, _report: Report) -> None:
         assert data_incidents.read_committed(own, "orders", "shipping", 1) == [b"held"]
 
 
-def overview_in_trouble(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_overview_in_trouble(work: Path) -> None:
     """The graphs show traffic; the overview still answers while a node hangs, and when the quorum is lost."""
     with Site(work, 3) as own, Tab(None, own.url("console") + "/") as tab:
         data_incidents.create_topic(own, "orders", 6)
@@ -100,7 +101,3 @@ def overview_in_trouble(work: Path, _report: Report) -> None:
         expect(tab.row(own.node(2).bootstrap)).to_contain_text("unresponsive")
         expect(tab.row(own.node(3).bootstrap)).to_contain_text("broker, controller")
         tab.audit("overview-impaired")
-
-
-CASES = [hot_key_and_open_transaction, hanging_transaction]
-FULL = [overview_in_trouble]

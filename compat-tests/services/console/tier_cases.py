@@ -3,14 +3,13 @@
 from pathlib import Path
 
 from harness import load, tiered
-from harness.report import Report
 from harness.web import Site
 from playwright.sync_api import expect
 from stage import Tab
 from status_cases import opens_with
 
 
-def tiered_topic(work: Path, _report: Report) -> None:
+def test_tiered_topic(work: Path) -> None:
     """Each page says what is in the tier, and a plain topic has nothing about it."""
     settings = tiered.tier_settings(work) | tiered.root_key(work)
     with Site(work, 1, settings) as own, Tab(None, own.url("console") + "/") as tab:
@@ -33,6 +32,3 @@ def tiered_topic(work: Path, _report: Report) -> None:
         tab.shows("cannot be undone", "Tiered storage")
         tab.go("topics/plain")
         expect(tab.page.get_by_role("main")).not_to_contain_text("tier", ignore_case=True)
-
-
-CASES = [tiered_topic]

@@ -4,11 +4,11 @@ import json
 from pathlib import Path
 from typing import Any
 
+import pytest
 from chaos.asks import reassign
 from confluent_kafka import Consumer, Producer, TopicPartition
 from confluent_kafka.admin import NewTopic
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import USERS, Site, password
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
@@ -35,7 +35,7 @@ def _cells(tab: Tab, row: str) -> Any:
     return tab.row(row).get_by_role("cell")
 
 
-def topic_creation(_work: Path, _report: Report) -> None:
+def test_topic_creation() -> None:
     """A topic is created, also one called "new", gets partitions, and has a setting changed and reset."""
     with Tab() as tab:
         tab.go("topics")
@@ -73,7 +73,7 @@ def topic_creation(_work: Path, _report: Report) -> None:
         tab.shows("Reset retention.ms", "overrides 1 setting.", "604800000")
 
 
-def topic_deletion(_work: Path, _report: Report) -> None:
+def test_topic_deletion() -> None:
     """Records go as the preview has shown; the topic goes once its name is typed. A reader can do neither."""
     _create("receipts", 3)
     _fill("receipts", 10)
@@ -131,7 +131,8 @@ def topic_deletion(_work: Path, _report: Report) -> None:
             tab.go("topics/receipts")
 
 
-def broker_settings(_work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_broker_settings() -> None:
     """Another node's settings are shown with their sources, and without its passwords."""
     with Tab("reader") as tab:
         tab.go("brokers/3?q=static")
@@ -148,7 +149,7 @@ def broker_settings(_work: Path, _report: Report) -> None:
                 tab.go(path)
 
 
-def quota_changes(_work: Path, _report: Report) -> None:
+def test_quota_changes() -> None:
     """A quota is set, changed and removed."""
     with Tab() as tab:
         tab.go("quotas")
@@ -174,7 +175,8 @@ def quota_changes(_work: Path, _report: Report) -> None:
         expect(tab.row(MARKUP)).to_have_count(0)
 
 
-def topic_without_a_node(work: Path, _report: Report) -> None:
+@pytest.mark.full
+def test_topic_without_a_node(work: Path) -> None:
     """While a node is away, topics are still listed, and say what they lack. A move to that node does not end."""
     with Site(work, 3) as nodes, Tab(None, nodes.url("console") + "/") as tab:
         nodes.ottla("topics", "--create", "--topic", "lonely", "--replica-assignment", "1:3,3:2,1:2")
@@ -190,7 +192,3 @@ def topic_without_a_node(work: Path, _report: Report) -> None:
         tab.audit("topic-under-replicated")
         tab.go("topics/lost")
         tab.shows("1 offline (no leader")
-
-
-CASES = [topic_creation, topic_deletion, quota_changes]
-FULL = [broker_settings, topic_without_a_node]

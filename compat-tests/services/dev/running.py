@@ -13,7 +13,7 @@ from typing import Any
 from confluent_kafka import Consumer, KafkaError, Message, Producer
 from confluent_kafka.admin import AdminClient
 
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 
 PROGRAM = os.environ["OTTLA_BIN"]
 DIRECT = urllib.request.build_opener(urllib.request.ProxyHandler({}))

@@ -5,7 +5,6 @@ import os
 import signal
 import socket
 import subprocess
-import sys
 import threading
 from pathlib import Path
 
@@ -13,13 +12,12 @@ from running import PROGRAM, Dev, dev, http, ottla
 
 from harness import load
 from harness.broker import Broker, Target, free_ports
-from harness.cases import LIMIT_S, run_cases, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 NO_RETRY = {"retries": 0}
 
 
-def services(work: Path, _: Report) -> None:
+def test_services(work: Path) -> None:
     with dev(work, "orders", "payments:3,plain", "-o", "num.partitions=2") as broker:
         assert [len(broker.leaders(topic)) for topic in ("orders", "payments", "plain")] == [2, 3, 2]
         assert broker.directory.parent == work
@@ -31,7 +29,7 @@ def services(work: Path, _: Report) -> None:
         assert "kafka_" in http("GET", at["metrics_url"])[1]
 
 
-def endings(work: Path, _: Report) -> None:
+def test_endings(work: Path) -> None:
     for number in (signal.SIGINT, signal.SIGHUP):
         broker = Dev(work)
         broker.process.send_signal(number)
@@ -60,7 +58,7 @@ def endings(work: Path, _: Report) -> None:
         assert living.send("t", "still here") is None
 
 
-def wrong_starts(work: Path, _: Report) -> None:
+def test_wrong_starts(work: Path) -> None:
     with socket.create_server(("127.0.0.1", 0)) as taken:
         port = taken.getsockname()[1]
         for words, code, said in [
@@ -78,7 +76,7 @@ def wrong_starts(work: Path, _: Report) -> None:
             assert said in done.stderr, (words, done.stderr)
 
 
-def errors(work: Path, _: Report) -> None:
+def test_errors(work: Path) -> None:
     with dev(work, "t", "other") as broker:
         broker.fault("error", "Produce", "NOT_ENOUGH_REPLICAS", "--topic", "t", "--count", "2")
         sent = [broker.send(topic, "refused", NO_RETRY) for topic in ("other", "t", "t")]
@@ -95,7 +93,7 @@ def errors(work: Path, _: Report) -> None:
         assert broker.send("t", "lucky", {"client.id": "unlucky"}) is None
 
 
-def late_and_lost_answers(work: Path, _: Report) -> None:
+def test_late_and_lost_answers(work: Path) -> None:
     with dev(work, "t") as broker:
         # The record is stored although its answer is lost: only an idempotent producer does not store it again.
         for value, is_idempotent in (("twice", False), ("once", True)):
@@ -111,7 +109,7 @@ def late_and_lost_answers(work: Path, _: Report) -> None:
         assert not sender.is_alive()
 
 
-def one_node(work: Path, _: Report) -> None:
+def test_one_node(work: Path) -> None:
     with dev(work, "t") as broker:
         assert broker.send("t", "first") is None
         broker.fault("fill-disk")
@@ -127,7 +125,7 @@ def one_node(work: Path, _: Report) -> None:
         assert broker.read("t", "last") == ["first", "last"]
 
 
-def three_nodes(work: Path, _: Report) -> None:
+def test_three_nodes(work: Path) -> None:
     with dev(work, "--nodes", "3", "t:3") as broker:
         schemas = broker.addresses["registry_url"] + "/subjects"
         ledger = load.Ledger(broker.addresses["bootstrap_servers"], "t", 3, 100,
@@ -155,7 +153,7 @@ def three_nodes(work: Path, _: Report) -> None:
         assert http("GET", schemas) == (200, '["s"]')
 
 
-def forwarded_requests(work: Path, _: Report) -> None:
+def test_forwarded_requests(work: Path) -> None:
     """Two of the three nodes would hand the request to the controller."""
     with dev(work, "--nodes", "3") as broker:
         for node in broker.addresses["nodes"]:
@@ -166,7 +164,7 @@ def forwarded_requests(work: Path, _: Report) -> None:
         assert broker.hits() == [1, 1, 1] and "bad" not in broker.admin().list_topics(timeout=LIMIT_S).topics
 
 
-def wrong_orders(work: Path, _: Report) -> None:
+def test_wrong_orders(work: Path) -> None:
     with dev(work, "t") as broker:
         faults = broker.addresses["faults_url"] + "/faults"
         for route, body, status, said in [
@@ -189,7 +187,7 @@ def wrong_orders(work: Path, _: Report) -> None:
         assert ottla(work, "fault", "--url", broker.addresses["faults_url"], "stop-node", "7").returncode == 2
 
 
-def ordinary_broker(work: Path, _: Report) -> None:
+def test_ordinary_broker(work: Path) -> None:
     """It has no port of faults, and none of its ports has their routes."""
     ports = dict(zip(("registry", "rest", "console", "metrics"), free_ports(4), strict=True))
     settings = {f"ottla.{name}.listener": f"127.0.0.1:{port}" for name, port in ports.items()}
@@ -198,10 +196,3 @@ def ordinary_broker(work: Path, _: Report) -> None:
             assert http("GET", f"http://127.0.0.1:{port}/faults")[0] == 404
             done = ottla(work, "fault", "--url", f"http://127.0.0.1:{port}", "fill-disk")
             assert done.returncode == 1 and "Only `ottla dev` supports fault injection" in done.stderr, done.stderr
-
-
-CASES = [services, endings, wrong_starts, errors, late_and_lost_answers, one_node, three_nodes, forwarded_requests,
-         wrong_orders, ordinary_broker]
-
-if __name__ == "__main__":
-    sys.exit(run_cases({case.__name__: case for case in CASES}, {}))

@@ -15,7 +15,7 @@ from urllib.parse import urlsplit
 
 from confluent_kafka import Producer, admin
 
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 from harness.web import Answer, Site, Web
 
 MIB = 1 << 20

@@ -13,7 +13,7 @@ from confluent_kafka import Producer
 from tenants import FORM, MIB, SMALL_NODE, V2, create, raw_request, response_on, write
 
 from services.console.provider import Provider
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 from harness.web import Site, Web
 
 DOWNLOAD = "/topics/t/records/download"

@@ -23,7 +23,7 @@ from tenants import (
     write,
 )
 
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 from harness.web import SCRAM_USER, Site, Web, basic, bearer, password
 
 LIVE = "GET /topics/t/records/live HTTP/1.1"

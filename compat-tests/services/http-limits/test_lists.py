@@ -7,8 +7,8 @@ from pathlib import Path
 from confluent_kafka import admin
 from tenants import MIB, SMALL_NODE, create, statuses, within_limit, write
 
-from harness.cases import LIMIT_S, until
 from harness.speaker import Speaker
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 

@@ -20,7 +20,7 @@ from tenants import (
     write,
 )
 
-from harness.cases import until
+from harness.waiting import until
 from harness.web import Site
 
 DOWNLOAD = "/topics/t/records/download"

@@ -15,7 +15,7 @@ import pytest
 from confluent_kafka import Producer
 from tenants import FORM, JSON_RECORDS, MIB, SMALL_NODE, V2, create, within_limit, write
 
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 ROOT = Path(__file__).resolve().parents[3]

@@ -11,10 +11,10 @@ from typing import Any
 from confluent_kafka import admin
 from tenants import MIB, SMALL_NODE, within_limit
 
-from harness.cases import LIMIT_S, until
 from harness.speaker import Speaker
 from harness.stores import run
 from harness.teller import crc32c
+from harness.waiting import LIMIT_S, until
 from harness.web import Site, password
 
 POLICY_VIOLATION = 44

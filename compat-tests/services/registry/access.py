@@ -6,9 +6,9 @@ from pathlib import Path
 from common import Body, Registry, avro, guid, same, using
 from confluent_kafka.admin import ScramMechanism, UserScramCredentialDeletion
 
-from harness.cases import LIMIT_S, until
 from harness.report import Report
 from harness.stores import KEY, must
+from harness.waiting import LIMIT_S, until
 from harness.web import SCRAM_USER, Site, Web, basic, bearer
 
 A: Body = avro("a") | {"metadata": {"properties": {"k": "v"}}}
@@ -161,7 +161,7 @@ def anonymous(site: Site) -> None:
     web.get("/config").refused(DENIED)
 
 
-def case(work: Path, report: Report) -> None:
+def test_access(work: Path, report: Report) -> None:
     """Each check has a broker of its own."""
     authorizer = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
                   "super.users": "User:admin"}

@@ -12,6 +12,7 @@ from collections.abc import Callable
 from pathlib import Path
 from typing import Any
 
+import pytest
 from common import Body, avro, consume, json_schema, produce, proto, same
 from confluent_kafka import schema_registry as sr
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
@@ -21,9 +22,9 @@ from confluent_kafka.serialization import MessageField, SerializationContext
 from google.protobuf import descriptor_pb2, descriptor_pool, json_format, message_factory, text_format, timestamp_pb2
 
 from harness import load
-from harness.cases import LIMIT_S, Case
 from harness.report import Report, Unavailable
 from harness.stores import must
+from harness.waiting import LIMIT_S
 from harness.web import Site, password
 
 HERE = Path(__file__).resolve().parent
@@ -119,7 +120,7 @@ def create_topics(site: Site, client: str) -> None:
         load.create_topic(site.bootstrap, f"{client}-{kind}", 1, {"confluent.value.schema.validation": "true"})
 
 
-def python(work: Path, report: Report) -> None:
+def test_python(work: Path, report: Report) -> None:
     """confluent-kafka, with each way in which a serializer comes by its id."""
     with Site(work) as site:
         create_topics(site, "python")
@@ -141,23 +142,35 @@ def python(work: Path, report: Report) -> None:
                 same(client.delete_subject(f"{topic}-value"), [1, 2])
 
 
-def driven(name: str, command: Callable[[], list[str]], formats: tuple[str, ...] = tuple(FORMATS)) -> Case:
-    """The case for a client that is a program. It gets the addresses, and a file with the formats and values."""
-    def case(work: Path, _: Report) -> None:
-        sets = (descriptor_pb2.FileDescriptorSet(file=descriptors(*shape)).SerializeToString() for shape in SHAPES)
-        given = {"formats": FORMATS, "values": VALUES, "descriptors": [base64.b64encode(one).decode() for one in sets]}
-        (work / "given.json").write_text(json.dumps(given))
-        with Site(work) as site:
-            create_topics(site, name)
-            subprocess.run([*command(), site.bootstrap, site.url("registry"), work / "given.json"],
-                           check=True, timeout=LIMIT_S)
-            for kind in formats:
-                same(values_of(site, f"{name}-{kind}", kind), VALUES)
-    return case
+def test_javascript(work: Path) -> None:
+    drive(work, "javascript", ["node", str(HERE / "js" / "main.js")])
 
 
-def kcat(work: Path, _: Report) -> None:
-    """It only reads, only Avro, and knows no references."""
+def test_go(work: Path) -> None:
+    drive(work, "go", [os.environ["OTTLA_GO_CLIENT"]])
+
+
+def test_java(work: Path) -> None:
+    command = ["java", "-XX:TieredStopAtLevel=1", "-cp", os.environ["OTTLA_JAVA_CLIENT"], "ottla.compat.Schemas"]
+    drive(work, "java", command, ("AVRO",))
+
+
+def drive(work: Path, name: str, command: list[str], formats: tuple[str, ...] = tuple(FORMATS)) -> None:
+    """Runs a client that is a program. It gets the addresses, and a file with the formats and values."""
+    sets = (descriptor_pb2.FileDescriptorSet(file=descriptors(*shape)).SerializeToString() for shape in SHAPES)
+    given = {"formats": FORMATS, "values": VALUES, "descriptors": [base64.b64encode(one).decode() for one in sets]}
+    (work / "given.json").write_text(json.dumps(given))
+    with Site(work) as site:
+        create_topics(site, name)
+        subprocess.run([*command, site.bootstrap, site.url("registry"), work / "given.json"],
+                       check=True, timeout=LIMIT_S)
+        for kind in formats:
+            same(values_of(site, f"{name}-{kind}", kind), VALUES)
+
+
+@pytest.mark.on_request
+def test_kcat(work: Path) -> None:
+    """It only reads, only Avro, and knows no references. It must be built with libserdes, which Debian's is not."""
     if not shutil.which("kcat") or "Avro" not in must("kcat", "-V"):
         raise Unavailable("no kcat with Avro is installed")
     with Site(work) as site:
@@ -169,12 +182,3 @@ def kcat(work: Path, _: Report) -> None:
         printed = must("kcat", "-C", "-e", "-q", "-b", site.bootstrap, "-t", "t",
                        "-s", "value=avro", "-r", site.url("registry"))
         same([json.loads(line) for line in printed.splitlines()], values)
-
-
-CASES = {
-    "python": python,
-    "javascript": driven("javascript", lambda: ["node", str(HERE / "js" / "main.js")]),
-    "go": driven("go", lambda: [os.environ["OTTLA_GO_CLIENT"]]),
-    "java": driven("java", lambda: ["java", "-XX:TieredStopAtLevel=1", "-cp", os.environ["OTTLA_JAVA_CLIENT"],
-                                    "ottla.compat.Schemas"], ("AVRO",)),
-}

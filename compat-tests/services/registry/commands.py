@@ -14,9 +14,9 @@ from common import Registry, avro, consume, json_schema, proto, same, using
 from stored import version, write
 
 from harness.broker import Broker, Target, free_ports
-from harness.cases import LIMIT_S
 from harness.report import Report, Unavailable, log
 from harness.stores import must
+from harness.waiting import LIMIT_S
 from harness.web import Site, Web, bearer, password
 
 HERE = Path(__file__).resolve().parent
@@ -153,7 +153,7 @@ def variables(work: Path) -> None:
             assert re.search(f"SCHEMA_REGISTRY_{name}|ottla.registry.listener", broker.log_tail(1)), broker.log_tail(3)
 
 
-def case(work: Path, report: Report) -> None:
+def test_commands(work: Path, report: Report) -> None:
     """The command and the variables."""
     for check in (files_and_verdicts, mistakes, older_registry, logins):
         with report.check(f"commands/{check.__name__}"), Site(work / check.__name__, tls=check is logins) as site:
@@ -179,7 +179,7 @@ def follow(script: str, site: Site) -> str:
     return printed
 
 
-def manual(work: Path, _: Report) -> None:
+def test_manual(work: Path) -> None:
     """Every command of the manual."""
     if missing := [program for program in ("curl", "jq", "java", "mvn") if not shutil.which(program)]:
         raise Unavailable(f"{missing[0]} is not installed")

@@ -9,8 +9,8 @@ from typing import Any
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
 
-from harness.cases import LIMIT_S, Case
 from harness.report import Report
+from harness.waiting import LIMIT_S
 from harness.web import Answer, Site, Web, segment
 
 Body = dict[str, Any]
@@ -110,13 +110,12 @@ class Registry(Web):
         assert not wrong, "\n".join(wrong)
 
 
-def each(*checks: Callable[[Registry], None], settings: Mapping[str, str] | None = None) -> Case:
-    """A case whose checks have a new broker each."""
-    def case(work: Path, report: Report) -> None:
-        for check in checks:
-            with report.check(f"{work.name}/{check.__name__}"), Site(work / check.__name__, 1, settings) as site:
-                check(Registry(site))
-    return case
+def check_each(work: Path, report: Report, *checks: Callable[[Registry], None],
+               settings: Mapping[str, str] | None = None) -> None:
+    """Runs each check on a new broker."""
+    for check in checks:
+        with report.check(f"{work.name}/{check.__name__}"), Site(work / check.__name__, 1, settings) as site:
+            check(Registry(site))
 
 
 def restart(web: Registry, settings: Mapping[str, str] | None = None) -> None:

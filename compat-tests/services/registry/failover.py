@@ -5,11 +5,12 @@ import sys
 import threading
 from pathlib import Path
 
+import pytest
 from common import TOPIC, Body, Registry, avro, same
 
 from harness.broker import CHANCE
-from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Answer, Site
 
 WRITERS, SUBJECTS = 20, 5
@@ -92,9 +93,8 @@ def audit(site: Site, acknowledged: list[tuple[str, Body]]) -> None:
         same([(one["subject"], one["version"], one["id"], one["schema"]) for one in entries], expected)
 
 
-def kills(work: Path, report: Report) -> None:
-    """The case."""
-    rounds = 20 if "--full" in sys.argv else 3
+def test_kills(work: Path, report: Report, is_full: bool) -> None:
+    rounds = 20 if is_full else 3
     with Site(work, 3) as site:
         Registry(site).level("", "NONE")
         writers = Writers(site)
@@ -111,7 +111,8 @@ def kills(work: Path, report: Report) -> None:
         report.figure("registrations", len(writers.acknowledged), f"over {rounds} kills, {writers.reads} reads")
 
 
-def without_a_leader(work: Path, report: Report) -> None:
+@pytest.mark.case_name("without-a-leader")
+def test_without_a_leader(work: Path) -> None:
     """One node of three is left. It serves what it knows, and calls nothing else missing."""
     with Site(work, 3, {"ottla.registry.timeout.ms": "3000"}) as site:
         entry = until("a registration", lambda: attempt(Registry(site), "POST", "/subjects/s/versions", avro("a"))).ok()

@@ -207,7 +207,7 @@ def many_schemas(web: Registry) -> None:
     same(web.add("s", avro("d")), 4)
 
 
-def case(work: Path, report: Report) -> None:
+def test_limits(work: Path, report: Report) -> None:
     """Each check has a broker of its own."""
     for check in (nothing_is_fetched, sizes, nesting, chains, closures, comparisons, patterns_and_numbers, data,
                   many_schemas):

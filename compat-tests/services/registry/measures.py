@@ -17,16 +17,16 @@ from multiprocessing.sharedctypes import Synchronized
 from pathlib import Path
 from urllib.parse import urlsplit
 
+import pytest
 from common import Body, Registry, avro, json_schema, proto, same
 from confluent_kafka import Producer
 from stored import version, write
 
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
 from harness.report import Report, Unavailable
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
-IS_FULL = "--full" in sys.argv
 OFF = {"ottla.registry.listener": "", "ottla.rest.listener": ""}
 LOOK_UP = b"GET /schemas/ids/%d HTTP/1.1\r\nHost: localhost\r\n\r\n"
 CONNECTIONS, FLOODERS = 16, 4
@@ -42,9 +42,9 @@ def sample(number: int, evolved: int = 0) -> Body:
     return proto(f"message M {{ {' '.join(f'string {name} = {at};' for at, name in enumerate(names, 1))} }}")
 
 
-def look_ups_per_cpu_second(site: Site, schemas: int) -> int:
+def look_ups_per_cpu_second(site: Site, schemas: int, is_full: bool) -> int:
     """Asks for random ids, one request at a time on each of several connections."""
-    address, chance, rounds = urlsplit(site.url("registry")), random.Random(1), 10_000 if IS_FULL else 2000
+    address, chance, rounds = urlsplit(site.url("registry")), random.Random(1), 10_000 if is_full else 2000
     with ExitStack() as stack:
         connections = [stack.enter_context(socket.create_connection((address.hostname, address.port), LIMIT_S))
                        for _ in range(CONNECTIONS)]
@@ -70,7 +70,8 @@ def start_again(site: Site, settings: dict[str, str]) -> float:
     return began
 
 
-def sizes(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_sizes(work: Path, report: Report, is_full: bool) -> None:
     """Look-ups, memory and load time, by the number of schemas."""
     for count in (1000, 10_000, 100_000):
         with Site(work / str(count)) as site:
@@ -88,7 +89,7 @@ def sizes(work: Path, report: Report) -> None:
             until("the last schema", lambda: web.get(f"/schemas/ids/{count}").status == 200)
             report.figure(f"load-{count}", round((time.monotonic() - began) * 1000),
                           f"ms from the start; {start_s * 1000:.0f} ms when off")
-            report.figure(f"look-ups-{count}", look_ups_per_cpu_second(site, count), "per CPU second")
+            report.figure(f"look-ups-{count}", look_ups_per_cpu_second(site, count, is_full), "per CPU second")
             site.rest().get("/topics").ok()
             report.figure(f"memory-{count}", round((site.node().memory_bytes() - without) / 1e6, 1), "MB")
 
@@ -103,7 +104,7 @@ def register_for_ever(site: Site, first: int, done: "Synchronized[int]") -> None
                 done.value += 1
 
 
-def p99_beside(producer: Producer, flooded: Site | None) -> tuple[float, float]:
+def p99_beside(producer: Producer, flooded: Site | None, is_full: bool) -> tuple[float, float]:
     """The 99th percentile of single records in ms, and the registrations per second beside them."""
     processes = multiprocessing.get_context("fork")
     done, took = processes.Value("q", 0), []
@@ -113,7 +114,7 @@ def p99_beside(producer: Producer, flooded: Site | None) -> tuple[float, float]:
         process.start()
     until("the flood", lambda: not flood or done.value)
     began, before = time.monotonic(), done.value
-    while (sent := time.monotonic()) < began + (10 if IS_FULL else 3):
+    while (sent := time.monotonic()) < began + (10 if is_full else 3):
         producer.produce("t", b"x" * 1024)
         same(producer.flush(LIMIT_S), 0)
         took.append(time.monotonic() - sent)
@@ -125,13 +126,14 @@ def p99_beside(producer: Producer, flooded: Site | None) -> tuple[float, float]:
     return statistics.quantiles(took, n=100)[98] * 1000, rate
 
 
-def flood(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_flood(work: Path, report: Report, is_full: bool) -> None:
     """A producer alone, beside a flood on its own broker, and beside the same flood on another process."""
     with Site(work / "own") as own, Site(work / "other") as other:
         producer = Producer({**own.kafka(), "linger.ms": 0, "acks": "all"})
-        p99_beside(producer, None)
+        p99_beside(producer, None, is_full)
         sites = {"alone": None, "own-broker": own, "other-process": other}
-        rounds = [{name: p99_beside(producer, site) for name, site in sites.items()} for _ in range(5)]
+        rounds = [{name: p99_beside(producer, site, is_full) for name, site in sites.items()} for _ in range(5)]
     for name in sites:
         p99s, rates = zip(*(one[name] for one in rounds))
         report.figure(f"p99-{name}", round(statistics.median(p99s), 2),
@@ -140,7 +142,9 @@ def flood(work: Path, report: Report) -> None:
     assert statistics.median(one["own-broker"][0] for one in rounds) <= max(one["other-process"][0] for one in rounds)
 
 
-def switched_off(work: Path, report: Report) -> None:
+@pytest.mark.full
+@pytest.mark.case_name("switched-off")
+def test_switched_off(work: Path, report: Report, is_full: bool) -> None:
     """Start time and idle memory beside those of OTTLA_OLD_BIN, a program without the two services."""
     if "OTTLA_OLD_BIN" not in os.environ:
         raise Unavailable("OTTLA_OLD_BIN is not set")
@@ -151,7 +155,7 @@ def switched_off(work: Path, report: Report) -> None:
             os.fsync(program.fileno())
             os.posix_fadvise(program.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
     found: list[list[tuple[float, float]]] = [[], []]
-    for _ in range(41 if IS_FULL else 21):
+    for _ in range(41 if is_full else 21):
         for broker, own in zip(brokers, found):
             took = broker.start()
             time.sleep(1)  # the time for which it is idle
@@ -163,6 +167,3 @@ def switched_off(work: Path, report: Report) -> None:
         report.figure(f"off-{name}", round(new, 1), f"{unit}; before {old:.1f}, {(new / old - 1) * 100:+.1f} %")
         grown += [name] * (new > 1.05 * old)
     same(grown, [])
-
-
-CASES = {"sizes": sizes, "flood": flood, "switched-off": switched_off}

@@ -1,6 +1,9 @@
 """Compatibility levels, config, modes, contexts, metadata and rule sets, as Confluent's registry 8.3 has them."""
 
-from common import Body, Registry, avro, each, guid, json_schema, proto, restart, same, using
+from pathlib import Path
+
+from common import Body, Registry, avro, check_each, guid, json_schema, proto, restart, same, using
+from harness.report import Report
 
 A, B, C = avro("a"), avro("a", "b"), avro("a", "b", "c")
 BREAKING = avro("a:string")
@@ -247,4 +250,6 @@ def rule_sets(web: Registry) -> None:
         web.put("/config/u", {"defaultRuleSet": wrong}).refused(42210)
 
 
-CASE = each(levels, verdicts, config, config_fields, read_only, importing, contexts, inheritance, metadata, rule_sets)
+def test_policies(work: Path, report: Report) -> None:
+    check_each(work, report, levels, verdicts, config, config_fields, read_only, importing, contexts, inheritance,
+               metadata, rule_sets)

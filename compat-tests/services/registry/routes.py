@@ -3,10 +3,12 @@
 import base64
 import select
 import time
+from pathlib import Path
 
-from common import Body, Registry, avro, compact, each, guid, json_schema, proto, record, restart, same, using
+from common import Body, Registry, avro, check_each, compact, guid, json_schema, proto, record, restart, same, using
 
 from harness.gauges import metrics
+from harness.report import Report
 
 V1 = "application/vnd.schemaregistry.v1+json"
 A, B, C = avro("a"), avro("a", "b"), avro("a", "b", "c")
@@ -329,6 +331,7 @@ def deleting_subjects(web: Registry) -> None:
         restart(web)
 
 
-CASE = each(media_types, bad_requests, leniency, subject_names, about_the_server, entries, ids_and_versions, lists,
-            invalid_schemas, spellings, normalising, references, changes_behind_references, descriptors,
-            incomplete_references, late_bodies, deleting_versions, deleting_subjects)
+def test_routes(work: Path, report: Report) -> None:
+    check_each(work, report, media_types, bad_requests, leniency, subject_names, about_the_server, entries,
+               ids_and_versions, lists, invalid_schemas, spellings, normalising, references, changes_behind_references,
+               descriptors, incomplete_references, late_bodies, deleting_versions, deleting_subjects)

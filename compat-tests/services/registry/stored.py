@@ -5,13 +5,15 @@ import json
 import socket
 import struct
 import uuid
+from pathlib import Path
 
-from common import TOPIC, Body, Registry, avro, compact, consume, each, guid, produce, restart, same, using
+from common import TOPIC, Body, Registry, avro, check_each, compact, consume, guid, produce, restart, same, using
 from confluent_kafka import KafkaError
 
 from harness import load
-from harness.cases import LIMIT_S, until
 from harness.gauges import metrics
+from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 A, B, C = avro("a"), avro("a", "b"), avro("a", "b", "c")
@@ -262,6 +264,7 @@ def ids_outlive_compaction(web: Registry) -> None:
     web.expect({"/subjects/new/versions": [1]})
 
 
-CASE = each(of_confluent, of_old_confluent, of_karapace, of_redpanda, of_nobody, own_records, topic_is_protected,
-            topic_that_forgets, another_owner, ids_outlive_compaction,
-            settings={"log.cleaner.backoff.ms": "100", "log.retention.check.interval.ms": "500"})
+def test_stored(work: Path, report: Report) -> None:
+    check_each(work, report, of_confluent, of_old_confluent, of_karapace, of_redpanda, of_nobody, own_records,
+               topic_is_protected, topic_that_forgets, another_owner, ids_outlive_compaction,
+               settings={"log.cleaner.backoff.ms": "100", "log.retention.check.interval.ms": "500"})

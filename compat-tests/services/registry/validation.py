@@ -1,11 +1,13 @@
 """The broker refuses records whose schema is not registered for their topic."""
 
 import uuid
+from pathlib import Path
 
-from common import Body, Registry, avro, consume, each, guid, json_schema, produce, proto, restart, same
+from common import Body, Registry, avro, check_each, consume, guid, json_schema, produce, proto, restart, same
 from confluent_kafka import KafkaError, KafkaException
 
 from harness import load
+from harness.report import Report
 
 A, B = avro("a", name="shop.Order"), avro("b", name="shop.Other")
 CONFLUENT = "io.confluent.kafka.serializers.subject."
@@ -99,4 +101,5 @@ def whole_batches(web: Registry) -> None:
     judge(web, "t", [bad], [])
 
 
-CASE = each(names_and_strategies, framing, other_formats, whole_batches)
+def test_validation(work: Path, report: Report) -> None:
+    check_each(work, report, names_and_strategies, framing, other_formats, whole_batches)

@@ -9,12 +9,11 @@ from confluent_kafka import Consumer, Producer
 from confluent_kafka.admin import NewPartitions
 from v2_common import PLAIN, Instance, at, committed, create, kind, named, same, send, store, stored, write
 
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 
-def positions(work: Path, _: Report) -> None:
+def test_positions(work: Path) -> None:
     """Commits by hand, seeks, and the three reset policies."""
     with Site(work) as site:
         web = site.rest()
@@ -53,7 +52,7 @@ def positions(work: Path, _: Report) -> None:
         same(beyond.values(12), list(range(12)))
 
 
-def handed_out(work: Path, _: Report) -> None:
+def test_handed_out(work: Path) -> None:
     """Auto-commit takes what was handed out: not what was fetched ahead, abandoned, or behind a bad record."""
     with Site(work) as site:
         web = site.rest()
@@ -108,7 +107,7 @@ def handed_out(work: Path, _: Report) -> None:
         patient.ask().refused(40403)
 
 
-def instances(work: Path, _: Report) -> None:
+def test_instances(work: Path) -> None:
     """Bad requests, wrong states, the bound on instances, and their timeout."""
     limits = {"ottla.rest.consumer.instances.max": "2", "ottla.rest.consumer.instance.timeout.ms": "4000"}
     with Site(work, settings=limits) as site:
@@ -149,7 +148,7 @@ def instances(work: Path, _: Report) -> None:
             long_read.result(LIMIT_S).refused(40403)
 
 
-def following(work: Path, _: Report) -> None:
+def test_following(work: Path) -> None:
     """A pattern follows new topics, a list new partitions, and both outlive a deleted topic."""
     with Site(work) as site:
         web = site.rest()
@@ -171,7 +170,7 @@ def following(work: Path, _: Report) -> None:
         same(listed.subscribe("not.in.a").values(1), ["not.in.a"])
 
 
-def shared_group(work: Path, _: Report) -> None:
+def test_shared_group(work: Path) -> None:
     """Two instances and librdkafka share a group, with either as its leader: every record is read once."""
     with Site(work) as site:
         web = site.rest()
@@ -210,7 +209,7 @@ def shared_group(work: Path, _: Report) -> None:
             same(sorted(seen), list(range(sent)))
 
 
-def slow_committer(work: Path, _: Report) -> None:
+def test_slow_committer(work: Path) -> None:
     """A rebalance waits for the commit of an instance that holds records, and no read waits for the rebalance."""
     with Site(work) as site:
         web = site.rest()
@@ -232,7 +231,7 @@ def slow_committer(work: Path, _: Report) -> None:
         same(sorted(first.values(1) + second.values(1)), [10, 11])
 
 
-def short_of_memory(work: Path, _: Report) -> None:
+def test_short_of_memory(work: Path) -> None:
     """Idle instances hold more than the memory for records that are fetched ahead; each still gets all records."""
     with Site(work, settings={"ottla.memory.bytes": str(256 << 20)}) as site:
         web = site.rest()
@@ -245,7 +244,7 @@ def short_of_memory(work: Path, _: Report) -> None:
             same(sorted(places), [(partition, offset) for partition in (0, 1) for offset in range(100)])
 
 
-def three_nodes(work: Path, _: Report) -> None:
+def test_three_nodes(work: Path) -> None:
     """Producers and a group on two nodes while the third is killed: each acknowledged record is stored once."""
     with Site(work, nodes=3) as site:
         create(site, "t", 6)
@@ -291,6 +290,3 @@ def three_nodes(work: Path, _: Report) -> None:
         for member in members:
             member.close()
         same(sum(committed(site, "g", "t", 6)), len(seen))
-
-
-CASES = [positions, handed_out, instances, following, shared_group, slow_committer, short_of_memory, three_nodes]

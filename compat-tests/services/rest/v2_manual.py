@@ -5,8 +5,7 @@ import re
 import subprocess
 from pathlib import Path
 
-from harness.cases import LIMIT_S
-from harness.report import Report
+from harness.waiting import LIMIT_S
 from harness.web import Site
 
 PAGE = Path(__file__).resolve().parents[3] / "docs" / "develop" / "rest-proxy.md"
@@ -34,7 +33,7 @@ def shows(shown: object, printed: object) -> bool:
     return shown == printed
 
 
-def manual(work: Path, _: Report) -> None:
+def test_manual(work: Path) -> None:
     """Each command succeeds, and prints what the page shows."""
     blocks = BLOCK.findall(PAGE.read_text())
     assert blocks, "the page has no commands"
@@ -49,6 +48,3 @@ def manual(work: Path, _: Report) -> None:
         for (commands, shown), printed in zip(blocks, done.stdout.split(END)):
             assert shows(values(here(shown)), values(printed)) if shown else "error_code\":4" not in printed, (
                 f"{commands} printed {printed}")
-
-
-CASES = [manual]

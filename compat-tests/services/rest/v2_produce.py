@@ -6,6 +6,7 @@ from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka.schema_registry import SchemaRegistryClient, header_schema_id_serializer
 from confluent_kafka.schema_registry.avro import AvroDeserializer, AvroSerializer
 from confluent_kafka.schema_registry.json_schema import JSONDeserializer, JSONSerializer
@@ -35,7 +36,7 @@ def user_message() -> Any:
     return message_factory.GetMessageClass(pool.FindMessageTypeByName("User"))
 
 
-def metadata(work: Path, _: Report) -> None:
+def test_metadata(work: Path) -> None:
     """Brokers, topics, partitions and their ends."""
     with Site(work) as site:
         web = site.rest()
@@ -57,7 +58,7 @@ def metadata(work: Path, _: Report) -> None:
         web.get("/topics", headers={"Accept": "text/html"}).refused(406)
 
 
-def plain_formats(work: Path, _: Report) -> None:
+def test_plain_formats(work: Path) -> None:
     """Binary and JSON, to and from librdkafka, with every codec."""
     with Site(work) as site:
         web, data = site.rest(), bytes(range(256))
@@ -80,7 +81,7 @@ def plain_formats(work: Path, _: Report) -> None:
         same(Instance(web, "h").subscribe("j").values(2), [json.loads(text), [1, True]])
 
 
-def schema_formats(work: Path, _: Report) -> None:
+def test_schema_formats(work: Path) -> None:
     """Each format with a schema: through the proxy, from it to a deserializer, and from a serializer to it."""
     with Site(work) as site:
         web, registry = site.rest(), SchemaRegistryClient({"url": site.url("registry")})
@@ -115,7 +116,7 @@ def schema_formats(work: Path, _: Report) -> None:
         Instance(web, "other", "avro").subscribe("protobuf").refusal().refused(40801, "PROTOBUF")
 
 
-def bad_records(work: Path, _: Report) -> None:
+def test_bad_records(work: Path) -> None:
     """What is wrong with a body is named, and nothing of it is stored."""
     with Site(work, settings={"auto.create.topics.enable": "false"}) as site:
         web, one = site.rest(), [{"value": 1}]
@@ -147,7 +148,7 @@ def bad_records(work: Path, _: Report) -> None:
         same(len(stored(site, "t")), 1)
 
 
-def outcomes(work: Path, _: Report) -> None:
+def test_outcomes(work: Path) -> None:
     """Keys go where Java puts them; a record that the broker refuses fails alone; the others keep their order."""
     with Site(work) as site:
         web = site.rest()
@@ -170,7 +171,8 @@ def outcomes(work: Path, _: Report) -> None:
         same({send(web, "spread", [{}]).ok()["offsets"][0]["partition"] for _ in range(3)}, {0, 1, 2})
 
 
-def produce_rate(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_produce_rate(work: Path, report: Report) -> None:
     """Records of 1 KiB a second: four connections, 500 records in a request, for five seconds in each format."""
     with Site(work, settings={"num.partitions": "6"}) as site:
         text = "x" * 1024
@@ -193,7 +195,3 @@ def produce_rate(work: Path, report: Report) -> None:
             report.figure(f"produce_{form}", round(total / (time.monotonic() - began)), "records/s")
             report.figure(f"produce_{form}_cpu", round((site.node().cpu_s() - cpu_s) / total * 1e6, 1), "us/record")
             site.admin().delete_topics([form])[form].result()
-
-
-CASES = [metadata, plain_formats, schema_formats, bad_records, outcomes]
-FULL = [produce_rate]

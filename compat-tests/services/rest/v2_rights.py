@@ -5,8 +5,7 @@ from pathlib import Path
 
 from v2_common import PLAIN, Instance, at, kind, named, same, send, store, stored
 
-from harness.cases import until
-from harness.report import Report
+from harness.waiting import until
 from harness.web import Site
 
 ROUTES = Path(__file__).resolve().parents[3] / "src" / "rest" / "v2" / "routes.rs"
@@ -41,7 +40,7 @@ TABLE: list[tuple[str, str, object, tuple[int, ...]]] = [
 ]
 
 
-def rights(work: Path, _: Report) -> None:
+def test_rights(work: Path) -> None:
     """The table, which has every route of the program; then what it cannot show."""
     served = re.findall(r'^ +([A-Z]+) +"([^"]+)"', ROUTES.read_text(), re.MULTILINE)
     same(sorted((method, path) for method, path, _, _ in TABLE), sorted(served))
@@ -72,6 +71,3 @@ def rights(work: Path, _: Report) -> None:
         site.allow("nobody", "DESCRIBE", "TOPIC", "t")
         until("the ACL", lambda: nobody.get("/topics").ok() == ["t"])
         Instance(nobody, "own").subscribe("t").refusal().refused(40301)
-
-
-CASES = [rights]

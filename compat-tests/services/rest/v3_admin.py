@@ -4,16 +4,17 @@ import time
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka.admin import NewTopic
 
 from harness import nginx
-from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from harness.web import Site, segment
 from v3_api import Api, commit, member, same, text
 
 
-def v3_admin(work: Path, report: Report) -> None:
+def test_v3_admin(work: Path, report: Report) -> None:
     """Clusters, brokers, topics, partitions, settings and groups."""
     with Site(work, settings={"broker.rack": "r1", "group.initial.rebalance.delay.ms": "0"}) as site:
         for check in (clusters, topics, bad_topics, partitions, topic_configs, broker_configs, groups, lags, many):
@@ -268,7 +269,8 @@ def many(site: Site, api: Api) -> None:
     same([name for name in found if name.startswith("many-")], names)
 
 
-def v3_large(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_v3_large(work: Path, report: Report) -> None:
     """Ten times as many topics or partitions take about ten times as long, not a hundred times."""
     took: dict[str, list[float]] = {}
     for count in (1000, 10_000):
@@ -292,7 +294,3 @@ def v3_large(work: Path, report: Report) -> None:
     for name, (few, more) in took.items():
         report.figure(f"v3_{name}_of_10000", round(more, 2), "s")
         assert more < 30 * few + 1, (name, few, more)
-
-
-CASES = [v3_admin]
-FULL = [v3_large]

@@ -12,7 +12,7 @@ from urllib.parse import urlsplit
 from confluent_kafka import OFFSET_BEGINNING, Consumer, TopicPartition
 
 from harness import nginx
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 from harness.web import Answer, Site, Web
 
 

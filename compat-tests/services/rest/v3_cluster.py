@@ -4,15 +4,15 @@ import json
 from pathlib import Path
 
 from chaos.asks import reassign
-from harness.cases import until
 from harness.report import Report
+from harness.waiting import until
 from harness.web import Site
 from v3_api import Api, Stream, commit, same, stored, text
 
 NODES = (1, 2, 3)
 
 
-def v3_cluster(work: Path, report: Report) -> None:
+def test_v3_cluster(work: Path, report: Report) -> None:
     """The third node is killed on the way."""
     with Site(work, nodes=3) as site:
         apis = [Api(site.rest(node)) for node in NODES]
@@ -90,6 +90,3 @@ def reassignments(site: Site, apis: list[Api]) -> None:
     for topic, found in (("-", 1), ("moved", 1), ("t", 0)):
         of_all = f"/topics/{topic}/partitions/-/reassignment"
         same(api.listed("KafkaReassignment", of_all, f"{of_all}s"), [expected("reassignments")] * found)
-
-
-CASES = [v3_cluster]

@@ -20,7 +20,7 @@ PROTO = 'syntax = "proto3"; package geo; message Spot { int32 x = 1; }'
 REQUEST_BYTES_MAX = 4 << 20
 
 
-def v3_produce(work: Path, report: Report) -> None:
+def test_v3_produce(work: Path, report: Report) -> None:
     """All on one node."""
     with Site(work, settings={"ottla.http.request.bytes.max": str(REQUEST_BYTES_MAX)}) as site:
         api = Api(site.rest())
@@ -231,6 +231,3 @@ def fast_stream(api: Api, count: int = 20_000) -> int:
     windows = len({answer["timestamp"] for answer in answers})
     assert windows < count / 10, f"{windows} batches"
     return round(rate)
-
-
-CASES = [v3_produce]

@@ -77,7 +77,7 @@ ROUTES: list[tuple[str, str, Any, int, int, int]] = [
 ]
 
 
-def v3_rights(work: Path, report: Report) -> None:
+def test_v3_rights(work: Path, report: Report) -> None:
     """The table has every route of the program."""
     served = set(re.findall(r'^    "([A-Z]+)" "/\{cluster\}(.*?)"', SOURCE.read_text(), re.MULTILINE))
     same({(method, path.partition("?")[0]) for method, path, *_ in ROUTES}, served)
@@ -139,6 +139,3 @@ def only_create(site: Site, admin: Api) -> None:
     site.allow("nobody", "CREATE", "TOPIC", "blind")
     created = Api(site.rest(user="nobody")).call("POST", "/topics", {"topic_name": "blind", "partitions_count": 2})
     same([created.ok(201)[field] for field in ("partitions_count", "replication_factor")], [2, 0])
-
-
-CASES = [v3_rights]

@@ -6,24 +6,23 @@ import os
 import re
 import signal
 import subprocess
-import sys
 import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 from typing import Any
 
+import pytest
 from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import (AclBinding, AclOperation, AclPermissionType, AdminClient, ConfigResource, NewTopic,
                                    ResourcePatternType, ResourceType)
 
 from harness import load
 from harness.broker import Broker, Target, free_ports
-from harness.cases import LIMIT_S, run_cases, until
 from harness.cluster import Cluster
 from harness.reading import to_the_end
-from harness.report import Report
 from harness.stores import SECRET, Stores
+from harness.waiting import LIMIT_S, until
 
 # No broker is fenced and none leaves an ISR because the machine is busy.
 PATIENT = {"broker.session.timeout.ms": "120000", "replica.lag.time.max.ms": "120000",
@@ -155,7 +154,8 @@ def verify_all(cluster: Cluster, work: Path) -> None:
         ottla("verify", backup, code=1, says="damaged: ")
 
 
-def verify_static(work: Path, _: Report) -> None:
+@pytest.mark.case_name("verify-static")
+def test_verify_static(work: Path) -> None:
     """Static voters, of which one is no broker, and a broker that is no controller."""
     cluster = Cluster(work, 3, PATIENT, brokers=1)
     cluster.node(1).settings["process.roles"] = "controller"
@@ -163,7 +163,8 @@ def verify_static(work: Path, _: Report) -> None:
         verify_all(cluster, work)
 
 
-def verify_dynamic(work: Path, _: Report) -> None:
+@pytest.mark.case_name("verify-dynamic")
+def test_verify_dynamic(work: Path) -> None:
     """Dynamic voters, and a controller that only observes."""
     cluster = Cluster(work, 4, PATIENT)
     cluster.dynamic = True
@@ -207,7 +208,8 @@ def fill_with_everything(topics: Topics) -> None:
                                                   "min.compaction.lag.ms": "86400000"})
 
 
-def deleted_topic(work: Path, _: Report) -> None:
+@pytest.mark.case_name("deleted-topic")
+def test_deleted_topic(work: Path) -> None:
     """Records, offsets, settings and groups are as before; what stands in the way is said before anything changes."""
     with Cluster(work, 3, PATIENT) as cluster:
         topics = Topics(cluster.bootstrap)
@@ -255,7 +257,7 @@ def deleted_topic(work: Path, _: Report) -> None:
             ottla("verify", node.data)
 
 
-def uncommitted(work: Path, _: Report) -> None:
+def test_uncommitted(work: Path) -> None:
     """What only the leader has, and an open transaction, stay out. The last acknowledged record is in."""
     with Cluster(work, 2, {**PATIENT, "offsets.topic.replication.factor": "2",
                            "transaction.state.log.replication.factor": "2"}) as cluster:
@@ -301,7 +303,7 @@ def halfway(topics: Topics, arguments: tuple[object, ...], end: int) -> Iterator
             run.kill()
 
 
-def interrupted(work: Path, _: Report) -> None:
+def test_interrupted(work: Path) -> None:
     """A run that is killed, or whose broker is, stores nothing twice; a producer that comes between is noticed."""
     with Broker(Target.from_env(), work) as broker:
         topics = Topics(broker.bootstrap)
@@ -332,7 +334,8 @@ def interrupted(work: Path, _: Report) -> None:
         ottla(*restore, code=1, says="t already exists with 2 partitions, but the backup has 1")
 
 
-def compacted_since(work: Path, _: Report) -> None:
+@pytest.mark.case_name("compacted-since")
+def test_compacted_since(work: Path) -> None:
     """A second run, as for a group that was active, knows its own records after compaction has been at work."""
     with Broker(Target.from_env(), work, {"log.cleaner.backoff.ms": "100"}) as broker:
         topics = Topics(broker.bootstrap)
@@ -348,7 +351,7 @@ def compacted_since(work: Path, _: Report) -> None:
         assert load.watermarks(broker.bootstrap, "new", 1)[0][1] == 300
 
 
-def secured(work: Path, _: Report) -> None:
+def test_secured(work: Path) -> None:
     """Over TLS with SASL. The right to write is not enough to choose offsets."""
     stores, (port,) = Stores(work / "stores"), free_ports(1)
     plain = "org.apache.kafka.common.security.plain.PlainLoginModule required"
@@ -380,9 +383,3 @@ def secured(work: Path, _: Report) -> None:
         allow(AclOperation.ALTER)
         ottla(*restore)
         assert topics.read("new") == topics.read("t") and topics.own_settings("new") == {"retention.ms": "-1"}
-
-
-if __name__ == "__main__":
-    sys.exit(run_cases({"verify-static": verify_static, "verify-dynamic": verify_dynamic,
-                        "deleted-topic": deleted_topic, "uncommitted": uncommitted, "interrupted": interrupted,
-                        "compacted-since": compacted_since, "secured": secured}, {}))

@@ -8,7 +8,7 @@ from confluent_kafka import (OFFSET_BEGINNING, AcknowledgeType, Consumer, Consum
                              Producer, ShareConsumer, TopicPartition)
 
 from harness import load
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 
 # Partitions by topic. `large` has enough of them to be arranged.
 TOPICS = {"large": 200, "small": 100, "compacted": 1, "truncated": 1, "transactions": 2, "shared": 1}

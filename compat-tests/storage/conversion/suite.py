@@ -19,10 +19,10 @@ from bench import wire
 from contents import Contents
 from harness import load
 from harness.broker import Broker, Target, exit_on_sigterm
-from harness.cases import LIMIT_S, until
 from harness.gauges import metrics
 from harness.report import Report, Unavailable, log
 from harness.seed import SEEDED
+from harness.waiting import LIMIT_S, until
 
 SETTINGS = {"log.cleaner.backoff.ms": "200", "ottla.seal.delay.ms": "0", "offsets.topic.num.partitions": "2",
             "transaction.state.log.num.partitions": "2", "share.coordinator.state.topic.num.partitions": "2"}

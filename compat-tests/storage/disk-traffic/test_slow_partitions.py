@@ -8,7 +8,7 @@ from traffic import BATCHES, MIB, SLOW_PARTITIONS, create, read_calls, run, runn
 from bench import replay, wire
 from bench.volume import Volume
 from harness import admin_requests
-from harness.cases import LIMIT_S, until
+from harness.waiting import LIMIT_S, until
 
 SEALINGS = int(os.environ.get("OTTLA_SEALINGS", "150"))
 

@@ -7,9 +7,9 @@ import pytest
 from traffic import FORMAT_4, MIB, SATURATING_MB, SMALL_VOLUME, create, produce, run, running, settle, storage
 
 from bench.sustained import bytes_in
-from harness.cases import until
 from harness.gauges import io_of, metrics, peak_memory_bytes
 from harness.stores import must
+from harness.waiting import until
 
 
 def test_a_disk_with_room_is_sorted_from_memory(tmp_path: Path) -> None:

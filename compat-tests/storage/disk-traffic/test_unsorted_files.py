@@ -12,11 +12,11 @@ from traffic import BATCHES, FORMAT_4, MIB, SATURATING_MB, SMALL_VOLUME, create,
 
 from bench import replay
 from harness import admin_requests, tiered
-from harness.cases import LIMIT_S, until
 from harness.operated import ENCRYPTED, OperatedCluster, produce
 from harness.reading import to_the_end
 from harness.sick_disk import flip_bit
 from harness.stores import must
+from harness.waiting import LIMIT_S, until
 
 PARTITIONS = 12
 Digests = dict[tuple[int, int], tuple[bytes | None, int]]

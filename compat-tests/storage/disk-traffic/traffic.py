@@ -9,9 +9,9 @@ from pathlib import Path
 from bench import replay, wire
 from bench.volume import Volume
 from harness.broker import Broker
-from harness.cases import LIMIT_S, until
 from harness.gauges import metrics
 from harness.operated import OperatedCluster
+from harness.waiting import LIMIT_S, until
 
 MIB = 1 << 20
 BATCHES = {"record": 1000, "batch": 16384}

@@ -8,8 +8,7 @@ from keyed import ENCRYPTED, SMALL, holders, keyed_broker, numbered, ottla, plan
 
 from harness import load
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 SHARING = {"errors.deadletterqueue.auto.create.topics.enable": "true",
            **{f"share.coordinator.state.topic.{it}": "1" for it in ("num.partitions", "replication.factor", "min.isr")}}
@@ -33,7 +32,7 @@ def dead_letter(broker: Broker, topic: str, to: str) -> tuple[bytes, bytes]:
     return until("the dead letter", lambda: has_topic(broker, to) and read(broker.bootstrap, to) or None)[0][1:]
 
 
-def dead_letters(work: Path, _: Report) -> None:
+def test_dead_letters(work: Path) -> None:
     """A dead-letter topic that the broker creates inherits encryption, and a plaintext one gets no key or value."""
     with keyed_broker(work, SHARING) as broker:
         secret, public = planted(), planted()
@@ -49,7 +48,7 @@ def dead_letters(work: Path, _: Report) -> None:
     assert holders(public, broker.data) and not holders(secret, work)
 
 
-def redrive_to_another_topic(work: Path, _: Report) -> None:
+def test_redrive_to_another_topic(work: Path) -> None:
     """`redrive --to` rejects a plaintext topic, also if only the original is encrypted and not its dead letter."""
     with keyed_broker(work, SHARING) as broker:
         for topic, settings in (("t", ENCRYPTED), ("closed", ENCRYPTED), ("open", {}), ("dlq.t", TAKES_DEAD_LETTERS)):
@@ -63,7 +62,7 @@ def redrive_to_another_topic(work: Path, _: Report) -> None:
     assert not holders(value, work)
 
 
-def mirrors(work: Path, _: Report) -> None:
+def test_mirrors(work: Path) -> None:
     """A topic that its brokers' default encrypts is encrypted on a standby, or not mirrored without a root key."""
     for name in ("source", "keyed", "keyless"):
         (work / name).mkdir()
@@ -81,6 +80,3 @@ def mirrors(work: Path, _: Report) -> None:
         until("the copy", lambda: has_topic(keyed, "t") and len(read(keyed.bootstrap, "t")) == 3)
         assert not has_topic(keyless, "t")
     assert not holders(value, work)
-
-
-CASES = [dead_letters, redrive_to_another_topic, mirrors]

@@ -11,8 +11,7 @@ from keyed import ENCRYPTED, ROOT, flags, holders, keyed_broker, ottla, producer
 
 from harness import load
 from harness.broker import Broker
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 SAMPLE = Path(__file__).with_name("format-3.tar.xz")
 VALUE = b"a value that no file shows"
@@ -27,7 +26,7 @@ def sample_broker(work: Path) -> Broker:
     return broker
 
 
-def format_3_opens(work: Path, _: Report) -> None:
+def test_format_3_opens(work: Path) -> None:
     broker = sample_broker(work)
     with tarfile.open(SAMPLE) as sample:
         sample.extractall(broker.data, filter="data")
@@ -61,8 +60,6 @@ def write_sample(work: Path) -> None:
             if not path.name.startswith(("LOG", "LOCK")):
                 sample.add(path, str(path.relative_to(broker.data)), recursive=False)
 
-
-CASES = [format_3_opens]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder:

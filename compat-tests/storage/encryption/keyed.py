@@ -13,9 +13,9 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 
 from harness import load
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
 from harness.speaker import Speaker
 from harness.teller import crc32c
+from harness.waiting import LIMIT_S, until
 
 ROOT = "ottla.encryption.root.key"
 ENCRYPTED = {"ottla.encrypt": "true"}

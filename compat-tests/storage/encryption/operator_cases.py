@@ -12,14 +12,13 @@ from keyed import (ENCRYPTED, ROOT, SMALL, append, digests, fetch, flags, holder
 from bench import wire
 from harness import load
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 CORRUPT_MESSAGE, KAFKA_STORAGE_ERROR = 2, 56
 
 
-def refused_starts(work: Path, _: Report) -> None:
+def test_refused_starts(work: Path) -> None:
     """Without its root key or its ring, a start changes no byte and says what it needs."""
     broker = keyed_broker(work, ENCRYPTED)
     ring, key_file = broker.data / "key-ring", work / "root.key"
@@ -47,7 +46,7 @@ def refused_starts(work: Path, _: Report) -> None:
             assert len(read(broker.bootstrap, "t")) == 3
 
 
-def without_a_root_key(work: Path, _: Report) -> None:
+def test_without_a_root_key(work: Path) -> None:
     """Encryption is refused, and the directory gets no new file."""
     with Broker(Target.from_env(), work, SMALL) as broker:
         load.create_topic(broker.bootstrap, "t", 1)
@@ -66,7 +65,7 @@ def without_a_root_key(work: Path, _: Report) -> None:
                                                              "records"}
 
 
-def a_node_without_the_key(work: Path, _: Report) -> None:
+def test_a_node_without_the_key(work: Path) -> None:
     """A follower that has no root key stores nothing of an encrypted topic, and catches up once it has one."""
     secret, key = planted(), root_key(work)
     # While the log is empty, the follower counts as in sync and could be elected.
@@ -94,7 +93,7 @@ def a_node_without_the_key(work: Path, _: Report) -> None:
     ottla("dump", rootless.data, "--records", *flags(key), says=secret.decode())
 
 
-def unwritable_ring(work: Path, _: Report) -> None:
+def test_unwritable_ring(work: Path) -> None:
     """A topic whose key cannot be stored takes no record until it can; the others go on."""
     secret = planted()
     batch = wire.batch(secret, int(time.time() * 1000))
@@ -109,7 +108,7 @@ def unwritable_ring(work: Path, _: Report) -> None:
     assert broker.log.read_text().count("cannot write the key ring") == 1 and not holders(secret, work)
 
 
-def old_backup(work: Path, _: Report) -> None:
+def test_old_backup(work: Path) -> None:
     """With the current ring, only what a retired key has encrypted is unreadable, and the error says so."""
     broker, secret = keyed_broker(work, ENCRYPTED), planted()
     keys = flags({ROOT: broker.settings[ROOT], "ottla.encryption.key.ring": str(broker.data / "key-ring")})
@@ -133,7 +132,7 @@ def old_backup(work: Path, _: Report) -> None:
     assert "which was retired" in broker.log.read_text()
 
 
-def copies_before_an_erasure(work: Path, _: Report) -> None:
+def test_copies_before_an_erasure(work: Path) -> None:
     """Of two nodes with their own rings, the one with the records is copied before an order that the other knows."""
     erased, kept, key = planted(), planted(), root_key(work)
     cluster = Cluster(work, size=1, brokers=1, settings={**SMALL, **key, **ENCRYPTED, "min.insync.replicas": "1"})
@@ -159,7 +158,7 @@ def settings_of(cluster: Cluster, node: Broker) -> list[str]:
     return words[words.index(cluster.target.program) + 1:]
 
 
-def offline_tools(work: Path, _: Report) -> None:
+def test_offline_tools(work: Path) -> None:
     """Each works with the keys or says which it needs, and only an export writes anything in the clear."""
     cluster, secret = Cluster(work / "node", size=1, settings={**SMALL, **root_key(work), **ENCRYPTED}), planted()
     (node,) = cluster.nodes
@@ -198,7 +197,3 @@ def offline_tools(work: Path, _: Report) -> None:
     node.data = work / "imported"
     with cluster:
         assert read(node.bootstrap, "t") == written
-
-
-CASES = [refused_starts, without_a_root_key, a_node_without_the_key, unwritable_ring, old_backup,
-         copies_before_an_erasure, offline_tools]

@@ -14,10 +14,9 @@ from keyed import (ENCRYPTED, ROOT, SMALL, append, contents, fetch, flags, holde
 from bench import wire
 from harness import load
 from harness.broker import Broker
-from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster
-from harness.report import Report
 from harness.speaker import Speaker
+from harness.waiting import LIMIT_S, until
 
 CORRUPT_MESSAGE = 2
 # The polynomial of CRC-32C. Added to any bytes, it changes no checksum that covers them.
@@ -34,7 +33,7 @@ def has_offsets(address: str, group: str) -> bool:
     return not response["error_code"]
 
 
-def planted_value(work: Path, _: Report) -> None:
+def test_planted_value(work: Path) -> None:
     """Three nodes: records, a group and a password are in no file, backup or log line, and survive kills."""
     secret, visible, group, key = planted(), planted(), planted().decode(), root_key(work)
     cluster = Cluster(work, settings={**SMALL, **key, **ENCRYPTED, "ottla.seal.delay.ms": "0"})
@@ -91,7 +90,7 @@ def assert_no_nonce_twice(found: set[bytes], count: int) -> None:
     assert len({envelope[:32] for envelope in found}) == len(found), "a nonce has encrypted two different batches"
 
 
-def nonces_of_copies(work: Path, _: Report) -> None:
+def test_nonces_of_copies(work: Path) -> None:
     """A directory, its clone and its restored backup each write other records at the same offsets."""
     broker = keyed_broker(work, ENCRYPTED)
     key, copies = {ROOT: broker.settings[ROOT]}, [broker.data, work / "clone", work / "restored"]
@@ -114,7 +113,7 @@ def nonces_of_copies(work: Path, _: Report) -> None:
     assert_no_nonce_twice(envelopes(key_ids(copies[0], key), *copies), 80)
 
 
-def nonces_of_a_truncation(work: Path, _: Report) -> None:
+def test_nonces_of_a_truncation(work: Path) -> None:
     """A leader loses the records that only it had, and stores those of the next leader at their offsets."""
     key, now_ms = root_key(work), int(time.time() * 1000)
     with Cluster(work, settings={**SMALL, **key, **ENCRYPTED}) as cluster:
@@ -142,7 +141,7 @@ def nonces_of_a_truncation(work: Path, _: Report) -> None:
     assert_no_nonce_twice(found, 7)
 
 
-def changed_byte(work: Path, _: Report) -> None:
+def test_changed_byte(work: Path) -> None:
     """A changed ciphertext is refused, also if every checksum is still right; other partitions are served."""
     broker, batch = keyed_broker(work, ENCRYPTED), wire.batch(planted(), int(time.time() * 1000))
     key = {ROOT: broker.settings[ROOT]}
@@ -168,7 +167,7 @@ def changed_byte(work: Path, _: Report) -> None:
             assert fetch(broker, "other")[1][16:] == batch[16:]
 
 
-def log_features(work: Path, _: Report) -> None:
+def test_log_features(work: Path) -> None:
     """Transactions, compaction, lookups by time and a move between directories, all from the disk."""
     secret, disks = planted(), [work / "disk-1", work / "disk-2"]
     broker = keyed_broker(work, {"log.dirs": ",".join(map(str, disks)), "ottla.tail.cache.bytes": "0"})
@@ -209,6 +208,3 @@ def log_features(work: Path, _: Report) -> None:
         consumer.close()
     assert not holders(secret, work), holders(secret, work)
     ottla("verify", *disks, *flags({ROOT: broker.settings[ROOT]}))
-
-
-CASES = [planted_value, nonces_of_copies, nonces_of_a_truncation, changed_byte, log_features]

@@ -5,13 +5,14 @@ import shutil
 import statistics
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Consumer, TopicPartition
 from keyed import ENCRYPTED, keyed_broker, producer
 
 from harness import load
 from harness.broker import Broker
-from harness.cases import LIMIT_S
 from harness.report import Report
+from harness.waiting import LIMIT_S
 
 ROUNDS, PARTITIONS, VALUE = 5, 4, os.urandom(4000)
 # Records are produced and consumed in steps that fit into the tail cache: 400 MB in all.
@@ -57,7 +58,8 @@ def measure(work: Path, is_encrypted: bool, batch_bytes: int) -> dict[str, float
     return {name: seconds * 1e9 / (STEPS * STEP_RECORDS * len(VALUE)) for name, seconds in spent.items()}
 
 
-def cpu(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_cpu(work: Path, report: Report) -> None:
     """Plain and encrypted runs take turns; the figures are medians."""
     for size, batch_bytes in BATCH_BYTES.items():
         runs = [[measure(work, is_encrypted, batch_bytes) for is_encrypted in (False, True)] for _ in range(ROUNDS)]
@@ -66,6 +68,3 @@ def cpu(work: Path, report: Report) -> None:
             report.figure(f"{name}-{size}-plain", round(plain, 3), "CPU-s/GB")
             report.figure(f"{name}-{size}-encrypted", round(encrypted, 3), "CPU-s/GB")
             report.figure(f"{name}-{size}-more", round(100 * (encrypted / plain - 1)), "%")
-
-
-FULL = [cpu]

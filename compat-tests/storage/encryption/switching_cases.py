@@ -7,14 +7,15 @@ import subprocess
 import time
 from pathlib import Path
 
+import pytest
 from confluent_kafka import ConsumerGroupTopicPartitions, TopicPartition
 from keyed import ENCRYPTED, ROOT, flags, holders, keyed_broker, ottla, plant_in_metadata, planted, producer, read, send
 
 from harness import load
-from harness.cases import LIMIT_S, until
 from harness.last_sync import killed_after_sync
 from harness.report import Report
 from harness.seed import SEEDED
+from harness.waiting import LIMIT_S, until
 
 
 class Switch:
@@ -67,7 +68,7 @@ class Switch:
         ottla("dump", broker.data, "--metadata", *flags(self.key), says="listener.name.other.ssl.key.password")
 
 
-def switching_on(work: Path, _: Report) -> None:
+def test_switching_on(work: Path) -> None:
     """Kills at random moments of the first starts with the key, and after the topic's setting has changed."""
     switch = Switch(work)
     switch.copy()
@@ -85,7 +86,8 @@ def switching_on(work: Path, _: Report) -> None:
         switch.finish()
 
 
-def killed_at_every_sync(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_killed_at_every_sync(work: Path, report: Report) -> None:
     """One copy for each sync between the start and the last plain byte, whose broker is killed right after it."""
     switch = Switch(work)
     switch.broker.settings.update(ENCRYPTED)
@@ -105,7 +107,3 @@ def killed_at_every_sync(work: Path, report: Report) -> None:
             break
     report.figure("kills", number - 1, "times")
     assert number > 10, "the broker does not sync through libc"
-
-
-CASES = [switching_on]
-FULL = [killed_at_every_sync]

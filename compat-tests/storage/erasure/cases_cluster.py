@@ -7,9 +7,8 @@ from pathlib import Path
 from rig import KEPT, KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send, without_key
 
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 EAGER_TIER = {"remote.log.manager.task.interval.ms": "100", "log.retention.check.interval.ms": "100",
               "ottla.tier.delete.delay.ms": "500", "ottla.tier.restore.point.interval.ms": "500"}
@@ -52,7 +51,7 @@ def prove(work: Path, node: Broker, folder: Path) -> None:
     ottla(work, "verify", "--receipt", "receipt.json", folder, *rings, *(f"--override={one}" for one in named))
 
 
-def retired_keys(work: Path, _: Report) -> None:
+def test_retired_keys(work: Path) -> None:
     """With retired keys, no replica and no older backup gives the planted value, even with all keys that are left."""
     with Cluster(work, 3, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as cluster:
         site = Site(work, cluster.bootstrap)
@@ -96,17 +95,17 @@ def tiered(work: Path, *options: str) -> None:
         prove(work, cluster.node(3), cluster.node(3).data)
 
 
-def tier_without_encryption(work: Path, _: Report) -> None:
+def test_tier_without_encryption(work: Path) -> None:
     """The planted value leaves every file and every object."""
     tiered(work)
 
 
-def tier_with_retired_keys(work: Path, _: Report) -> None:
+def test_tier_with_retired_keys(work: Path) -> None:
     """The tier's keys of the topic are destroyed, and all other records can still be read from it."""
     tiered(work, "--retire-keys")
 
 
-def tier_given_up(work: Path, _: Report) -> None:
+def test_tier_given_up(work: Path) -> None:
     """Without ottla.tier.url an order still ends, and its receipt names the old bucket as not reached."""
     (bucket := work / "bucket").mkdir()
     with Broker(Target.from_env(), work, {**QUIET, **EAGER_TIER, "ottla.tier.url": f"file://{bucket}"}) as broker:
@@ -121,7 +120,7 @@ def tier_given_up(work: Path, _: Report) -> None:
         assert site.order("erase", "--order", 1, code=3)["completed_ms"] and not holders(PLANTED, broker.data)
 
 
-def moved(work: Path, _: Report) -> None:
+def test_moved(work: Path) -> None:
     """A replica that has left a node, and one that has just been made, leave nothing either."""
     with Cluster(work, 1, {**QUIET, "min.insync.replicas": "1"}, brokers=1) as cluster:
         site = Site(work, cluster.bootstrap)
@@ -136,7 +135,7 @@ def moved(work: Path, _: Report) -> None:
         assert site.read("t") == kept and not holders(PLANTED, work)
 
 
-def under_load(work: Path, _: Report) -> None:
+def test_under_load(work: Path) -> None:
     """Keys are retired while a producer writes and the leader is killed: all else that was acknowledged is there."""
     with Cluster(work, 3, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as cluster:
         site = Site(work, cluster.bootstrap)
@@ -169,7 +168,7 @@ def under_load(work: Path, _: Report) -> None:
             assert [record[3] for record in records if record[2] == b"bob"] == written
 
 
-def new_root_key(work: Path, _: Report) -> None:
+def test_new_root_key(work: Path) -> None:
     """A broker and a node that is only a controller take it while they run, and then start without the old one."""
     cluster = Cluster(work, 1, {**QUIET, **root_key(work), "ottla.encrypt": "true", "min.insync.replicas": "1"},
                       brokers=1)
@@ -190,7 +189,7 @@ def new_root_key(work: Path, _: Report) -> None:
         assert root != old and len(site.read("t")) == 20
 
 
-def deleted_topic(work: Path, _: Report) -> None:
+def test_deleted_topic(work: Path) -> None:
     """Its backup can be read until the keys of deleted topics are retired; other topics keep theirs."""
     with Broker(Target.from_env(), work, {**QUIET, **root_key(work), "ottla.encrypt": "true"}) as broker:
         site = Site(work, broker.bootstrap)
@@ -205,7 +204,3 @@ def deleted_topic(work: Path, _: Report) -> None:
         broker.kill()
         broker.start()
         assert len(site.read("other")) == 20
-
-
-CASES = [retired_keys, tier_without_encryption, tier_with_retired_keys, tier_given_up, moved, under_load, new_root_key,
-         deleted_topic]

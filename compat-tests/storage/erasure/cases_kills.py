@@ -66,7 +66,7 @@ def are_complete(site: Site) -> bool:
     return all(receipt["is_complete"] for receipt in json.loads(site.run("erase", "--list", "--json")))
 
 
-def killed_while_erasing(work: Path, report: Report) -> None:
+def test_killed_while_erasing(work: Path, report: Report) -> None:
     with Broker(Target.from_env(), work, SLOW) as broker:
         site = filled(work, broker)
         kept = without_key(site.read("t"))
@@ -77,7 +77,7 @@ def killed_while_erasing(work: Path, report: Report) -> None:
         assert site.order("erase", "--order", 1)["nodes"][0][1]["records_removed"] == 3000 - len(kept)
 
 
-def killed_while_keys_change(work: Path, report: Report) -> None:
+def test_killed_while_keys_change(work: Path, report: Report) -> None:
     with Broker(Target.from_env(), work, {**SLOW, **root_key(work)}) as broker:
         site = filled(work, broker)
         records = site.read("t")
@@ -107,6 +107,3 @@ def killed_while_keys_change(work: Path, report: Report) -> None:
         broker.start()
         report.figure("kills while encrypting and retiring", sum(kills), "kills")
         assert min(kills) >= 4 and site.read("t") == without_key(records)
-
-
-CASES = [killed_while_erasing, killed_while_keys_change]

@@ -10,14 +10,14 @@ import tarfile
 import tempfile
 from pathlib import Path
 
+import pytest
 from cases_cluster import EAGER_TIER
 from rig import KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send
 
 from harness import buckets
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 OLD_RECEIPT = Path(__file__).with_name("receipt-0.1.tar.xz")
 VERIFY = ("verify", "--receipt", "receipt.json")
@@ -33,7 +33,7 @@ def delete(site: Site, topic: str) -> None:
     until(f"{topic} is deleted", lambda: topic not in site.admin.list_topics(timeout=LIMIT_S).topics)
 
 
-def backup_of_an_earlier_topic(work: Path, _: Report) -> None:
+def test_backup_of_an_earlier_topic(work: Path) -> None:
     """A topic is deleted and recreated. The backup of the first still has the key, beyond the end of the second."""
     key = root_key(work)
     with Broker(Target.from_env(), work, {**QUIET, **key}) as broker:
@@ -55,7 +55,7 @@ def backup_of_an_earlier_topic(work: Path, _: Report) -> None:
         ottla(work, "verify", "--receipt", receipt, broker.data, *keys, says="proved: nothing")
 
 
-def later_topic(work: Path, _: Report) -> None:
+def test_later_topic(work: Path) -> None:
     """In a topic that gets the name after the erasure, new records with the key stay, and old ones are findings."""
     with Broker(Target.from_env(), work, QUIET) as broker:
         site = Site(work, broker.bootstrap)
@@ -72,7 +72,7 @@ def later_topic(work: Path, _: Report) -> None:
             ottla(work, *VERIFY, f"backup-{code}", code=code, says=NAMESAKE if code else "proved: nothing")
 
 
-def nothing_found(work: Path, _: Report) -> None:
+def test_nothing_found(work: Path) -> None:
     """A backup without the topic proves nothing, and one without metadata needs a controller's for the names."""
     cluster = Cluster(work, 1, {**QUIET, "min.insync.replicas": "1"}, brokers=1)
     cluster.node(1).settings["process.roles"] = "controller"
@@ -95,7 +95,7 @@ def nothing_found(work: Path, _: Report) -> None:
     ottla(work, *VERIFY, cluster.node(2).data, says="proved: nothing")
 
 
-def tier_of_an_earlier_topic(work: Path, _: Report) -> None:
+def test_tier_of_an_earlier_topic(work: Path) -> None:
     """An object with records of a deleted topic of that name is a finding; another topic's records are not."""
     (bucket := work / "bucket").mkdir()
     tier = {"ottla.tier.url": f"file://{bucket}"}
@@ -123,7 +123,7 @@ def tier_of_an_earlier_topic(work: Path, _: Report) -> None:
     ottla(work, *VERIFY, *overrides(tier), code=1, says="1 erased record still readable")
 
 
-def versioned_bucket(work: Path, _: Report) -> None:
+def test_versioned_bucket(work: Path) -> None:
     """Nothing is proved for a bucket that keeps old versions, also if it began to after the cluster had claimed it."""
     with buckets.store("moto", work) as store:
         verify = (*VERIFY, *overrides(store.settings()))
@@ -147,7 +147,7 @@ def versioned_bucket(work: Path, _: Report) -> None:
         ottla(work, *verify, "--ignore-object-versions", says="Old versions of objects: not checked")
 
 
-def keys_without_a_match(work: Path, _: Report) -> None:
+def test_keys_without_a_match(work: Path) -> None:
     """The receipt itself warns, as text and as JSON, and the exit code is 0."""
     with Broker(Target.from_env(), work, QUIET) as broker:
         site = Site(work, broker.bootstrap)
@@ -160,7 +160,7 @@ def keys_without_a_match(work: Path, _: Report) -> None:
         assert json.loads(site.run(*erase, KEY.decode(), "--json"))["warnings"] == []
 
 
-def receipt_of_version_0_1(work: Path, _: Report) -> None:
+def test_receipt_of_version_0_1(work: Path) -> None:
     """It holds for the backup that the same release made after the erasure, and not for the one from before."""
     shutil.unpack_archive(OLD_RECEIPT, work)
     ottla(work, *VERIFY, "after", says="proved: nothing")
@@ -180,7 +180,8 @@ def write_old_receipt(work: Path) -> None:
             archive.add(work / name, name)
 
 
-def many_large_jobs(work: Path, _: Report) -> None:
+@pytest.mark.full
+def test_many_large_jobs(work: Path) -> None:
     """After 200 jobs of 10,000 keys each, all are listed, and the first still gives its whole receipt."""
     (work / "keys").write_text("".join(f"key {number}\n" for number in range(10_000)))
     with Broker(Target.from_env(), work, QUIET) as broker:
@@ -192,10 +193,6 @@ def many_large_jobs(work: Path, _: Report) -> None:
         assert site.run("erase", "--list").count("erase 10,000 keys from topic t") == 200
         assert len(site.order("erase", "--order", 1)["hashes"]) == 10_000
 
-
-CASES = [backup_of_an_earlier_topic, later_topic, nothing_found, tier_of_an_earlier_topic, versioned_bucket,
-         keys_without_a_match, receipt_of_version_0_1]
-FULL = [many_large_jobs]
 
 if __name__ == "__main__":
     with tempfile.TemporaryDirectory() as folder:

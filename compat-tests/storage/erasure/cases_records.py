@@ -7,12 +7,11 @@ from confluent_kafka.admin import AclBinding, AclOperation, AclPermissionType, R
 from rig import KEPT, KEY, PLANTED, QUIET, Site, holders, ottla, root_key, send, without_key
 
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
-from harness.report import Report
 from harness.speaker import Speaker
+from harness.waiting import LIMIT_S, until
 
 
-def batches_and_transactions(work: Path, _: Report) -> None:
+def test_batches_and_transactions(work: Path) -> None:
     """Every codec, committed, aborted and open transactions, and a batch that is partly deleted."""
     with Broker(Target.from_env(), work, QUIET) as broker:
         site = Site(work, broker.bootstrap)
@@ -55,7 +54,7 @@ def batches_and_transactions(work: Path, _: Report) -> None:
         ottla(work, "verify", "--receipt", "receipt.json", work.with_name("backup-before-erasure"), code=1)
 
 
-def hidden_at_once(work: Path, _: Report) -> None:
+def test_hidden_at_once(work: Path) -> None:
     """While the pass is held up by its rate, and after a kill, no consumer gets what is still on the disk."""
     with Broker(Target.from_env(), work, {**QUIET, "log.cleaner.io.max.bytes.per.second": "1000"}) as broker:
         site = Site(work, broker.bootstrap)
@@ -74,7 +73,7 @@ def hidden_at_once(work: Path, _: Report) -> None:
         assert site.read("t") == kept and not holders(PLANTED, work)
 
 
-def compacted(work: Path, _: Report) -> None:
+def test_compacted(work: Path) -> None:
     """The cleaner is at work during the erasure, brings nothing back, and goes on afterwards."""
     with Broker(Target.from_env(), work, {**QUIET, "ottla.seal.delay.ms": "0"}) as broker:
         site = Site(work, broker.bootstrap)
@@ -95,7 +94,7 @@ def compacted(work: Path, _: Report) -> None:
         assert not holders(PLANTED, work)
 
 
-def moving_between_directories(work: Path, _: Report) -> None:
+def test_moving_between_directories(work: Path) -> None:
     """The order waits for the move, whose copy has the records; then neither directory has them."""
     old, new = work / "old", work / "new"
     with Broker(Target.from_env(), work, {**QUIET, "log.dirs": f"{old},{new}"}) as broker:
@@ -117,7 +116,7 @@ def moving_between_directories(work: Path, _: Report) -> None:
         assert site.read("t") == kept and not holders(PLANTED, work) and not holders(KEPT, old)
 
 
-def encryption_off_and_on(work: Path, _: Report) -> None:
+def test_encryption_off_and_on(work: Path) -> None:
     """What was written plain in between is encrypted too, and the broker says each time when it is done."""
     with Broker(Target.from_env(), work, {**QUIET, **root_key(work)}) as broker:
         site = Site(work, broker.bootstrap)
@@ -132,7 +131,7 @@ def encryption_off_and_on(work: Path, _: Report) -> None:
         assert len(site.read("t")) == 100 and broker.log.read_text().count("fully encrypted on this node") == 2
 
 
-def refusals(work: Path, _: Report) -> None:
+def test_refusals(work: Path) -> None:
     """An order that cannot be carried out is not taken."""
     with Broker(Target.from_env(), work, QUIET) as broker:
         site = Site(work, broker.bootstrap)
@@ -144,7 +143,7 @@ def refusals(work: Path, _: Report) -> None:
         assert site.run("erase", "--list", "--json").strip() == "[]"
 
 
-def rights(work: Path, _: Report) -> None:
+def test_rights(work: Path) -> None:
     """Erasing needs Delete on the topic, as the hashes do; changing keys needs Alter on the cluster."""
     guarded = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
                "allow.everyone.if.no.acl.found": "true", "ottla.encrypt": "true"}
@@ -168,7 +167,3 @@ def rights(work: Path, _: Report) -> None:
         site.run("encryption", "rotate", "--topic", "t", code=1, says="Alter permission on the cluster")
         assert not site.order("erase", "--order", 1)["hashes"] and site.erase("open")["id"] == 2
         assert "job 2 started" in broker.log.read_text() and not holders(KEY, work)
-
-
-CASES = [batches_and_transactions, hidden_at_once, compacted, moving_between_directories, encryption_off_and_on,
-         refusals, rights]

@@ -10,13 +10,14 @@ import shutil
 import subprocess
 from pathlib import Path
 
+import pytest
 from cases_cluster import EAGER_TIER, TIERED, prove
 from rig import KEY, QUIET, Site, ottla, root_key, send, without_key
 
 from harness.broker import Broker, Target
-from harness.cases import until
 from harness.last_sync import killed_after_sync
 from harness.report import Report
+from harness.waiting import until
 
 # Only the order causes restore points.
 TIER = {**EAGER_TIER, "ottla.tier.restore.point.interval.ms": "300000"}
@@ -91,16 +92,16 @@ def kill_at_every_sync(work: Path, report: Report, *command: str) -> None:
     assert number > 3, "the broker does not sync through libc"
 
 
-def every_sync_of_a_rotation(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_every_sync_of_a_rotation(work: Path, report: Report) -> None:
     kill_at_every_sync(work, report, "encryption", "rotate", "--topic", "t")
 
 
-def every_sync_of_a_new_root_key(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_every_sync_of_a_new_root_key(work: Path, report: Report) -> None:
     kill_at_every_sync(work, report, "encryption", "rotate-root")
 
 
-def every_sync_of_an_erasure(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_every_sync_of_an_erasure(work: Path, report: Report) -> None:
     kill_at_every_sync(work, report, "erase", "--topic", "t", "--key", KEY.decode(), "--retire-keys")
-
-
-FULL = [every_sync_of_a_rotation, every_sync_of_a_new_root_key, every_sync_of_an_erasure]

@@ -13,10 +13,10 @@ from confluent_kafka import Consumer, KafkaError, Producer, TopicPartition
 from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic,
                                    ResourceType)
 
-from harness.cases import LIMIT_S, until
 from harness.reading import to_the_end
 from harness.seed import SEEDED
 from harness.speaker import Speaker
+from harness.waiting import LIMIT_S, until
 
 # The record key that is erased, and what each of its values holds. Every other value holds KEPT.
 KEY, PLANTED, KEPT = b"alice-7f3a9c", b"planted-51e0b2d4", b"kept-c81d44e6"

@@ -10,8 +10,8 @@ from confluent_kafka import Producer
 
 from storage.erasure.rig import KEY, QUIET, Site, ottla
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, until
 from harness.speaker import Speaker
+from harness.waiting import LIMIT_S, until
 
 SETTINGS = {**QUIET, "ottla.old.request.versions.enable": "true", "remote.log.manager.task.interval.ms": "100",
             "log.retention.check.interval.ms": "100", "ottla.tier.delete.delay.ms": "500",

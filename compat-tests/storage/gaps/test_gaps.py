@@ -13,9 +13,9 @@ from logs import Log, broker_with_gaps, write
 
 from storage.erasure.rig import Site
 from harness.broker import Broker
-from harness.cases import until
 from harness.gauges import metrics
 from harness.speaker import Speaker
+from harness.waiting import until
 
 READ_LIMIT_S = 25
 # A consumer that has not passed a gap would fetch again within this time.

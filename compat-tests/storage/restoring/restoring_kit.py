@@ -11,8 +11,8 @@ from confluent_kafka.admin import (AclBindingFilter, AclOperation, AclPermission
                                    ConfigResource, NewTopic, ResourcePatternType, ResourceType)
 
 from harness import load
-from harness.cases import LIMIT_S, until
 from harness.reading import to_the_end
+from harness.waiting import LIMIT_S, until
 
 SETTINGS = {"remote.log.manager.task.interval.ms": "100", "ottla.tier.restore.point.interval.ms": "200",
             "broker.session.timeout.ms": "30000", "replica.lag.time.max.ms": "30000",

@@ -5,7 +5,6 @@ import os
 import re
 import shutil
 import subprocess
-import sys
 from concurrent.futures import ThreadPoolExecutor
 from functools import partial
 from pathlib import Path
@@ -17,9 +16,8 @@ from confluent_kafka.admin import (AclBinding, AclOperation, AclPermissionType, 
 
 from harness import buckets
 from harness.broker import Broker, Target
-from harness.cases import LIMIT_S, run_cases, until
 from harness.cluster import Cluster
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from restoring_kit import (COMPACTED, PLANTED, SETTINGS, TIERED, Clients, encrypted, files_with, folder_tier,
                            is_accepted, ottla, restore, send, settings_of)
 
@@ -147,19 +145,19 @@ def three_nodes(work: Path, tier: dict[str, str]) -> None:
         with_late.kill()
 
 
-def folder(work: Path, _report: Report) -> None:
+def test_folder(work: Path) -> None:
     """Three nodes come back from a folder."""
     three_nodes(work, folder_tier(work))
     assert not list((work / "bucket").glob("*/restoring/*"))
 
 
-def s3(work: Path, _report: Report) -> None:
+def test_s3(work: Path) -> None:
     """Three nodes come back from an S3 server."""
     with buckets.store("versitygw", work) as store:
         three_nodes(work, store.settings())
 
 
-def encrypted_on_other_nodes(work: Path, _report: Report) -> None:
+def test_encrypted_on_other_nodes(work: Path) -> None:
     """Two nodes with other ids take the place of three, and write nothing in the clear."""
     settings = {**SETTINGS, **folder_tier(work), **encrypted(work)}
     before = lose_everything(work, settings)
@@ -181,7 +179,7 @@ def encrypted_on_other_nodes(work: Path, _report: Report) -> None:
     assert not files_with(PLANTED, work)
 
 
-def separate_roles(work: Path, _report: Report) -> None:
+def test_separate_roles(work: Path) -> None:
     """A dynamic quorum of one controller, and two brokers with two directories each. They fetch the tier back."""
     settings = {**SETTINGS, **folder_tier(work)}
     before = lose_everything(work, settings)
@@ -209,7 +207,7 @@ def separate_roles(work: Path, _report: Report) -> None:
         check_stopped(cluster)
 
 
-def compacted_while_copied(work: Path, _report: Report) -> None:
+def test_compacted_while_copied(work: Path) -> None:
     """A quota makes each fresh copy take seconds, in which a key's last value is overwritten and removed."""
     slow = {"remote.log.manager.copy.max.bytes.per.second": "500000", "log.cleaner.backoff.ms": "50"}
     broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work), **slow})
@@ -240,7 +238,7 @@ def compacted_while_copied(work: Path, _report: Report) -> None:
     assert not wrong, f"these keys are lost, or are back: {wrong}"
 
 
-def unfinished_erasure(work: Path, _report: Report) -> None:
+def test_unfinished_erasure(work: Path) -> None:
     """The restore point has an order that the copy in the tier lacks."""
     broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work)})
     with broker:
@@ -265,7 +263,7 @@ def unfinished_erasure(work: Path, _report: Report) -> None:
     assert not files_with(PLANTED + b"bob", work)
 
 
-def packs_behind_the_restore_point(work: Path, _report: Report) -> None:
+def test_packs_behind_the_restore_point(work: Path) -> None:
     """The restored cluster does not know them, so an erasure waits until they are deleted."""
     broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work)})
     with broker:
@@ -297,7 +295,7 @@ def packs_behind_the_restore_point(work: Path, _report: Report) -> None:
     assert not files_with(PLANTED + b"bob", work)
 
 
-def interrupted(work: Path, _report: Report) -> None:
+def test_interrupted(work: Path) -> None:
     """A restore that is killed or lacks an object leaves nothing to start on, and can be repeated."""
     broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work)})
     restore(broker, "--yes", code=1, says="no restore point")
@@ -337,7 +335,7 @@ def interrupted(work: Path, _report: Report) -> None:
         assert Clients(broker.bootstrap).read("table") == []
 
 
-def receipt(work: Path, _report: Report) -> None:
+def test_receipt(work: Path) -> None:
     """`verify --receipt` finds erased records in an old backup and an old tier, unless their keys are retired."""
     keys = encrypted(work) | {"ottla.encrypt": "false"}
     broker = Broker(Target.from_env(), work, {**SETTINGS, **folder_tier(work), **keys,
@@ -382,9 +380,3 @@ def receipt(work: Path, _report: Report) -> None:
         if path.is_file() and PLANTED + b"alice" in path.read_bytes():
             shutil.copy(path, broker.data / "records" / f"left-{number}")
     ottla(*plain, broker.data, code=1, says="data outside any log: 2 erased records")
-
-
-if __name__ == "__main__":
-    CASES = (folder, s3, encrypted_on_other_nodes, separate_roles, compacted_while_copied, unfinished_erasure,
-             packs_behind_the_restore_point, interrupted, receipt)
-    sys.exit(run_cases({case.__name__: case for case in CASES}, {}))

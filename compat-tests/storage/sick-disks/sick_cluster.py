@@ -9,7 +9,6 @@ from typing import Any
 from confluent_kafka import Consumer, Producer, TopicPartition
 
 from harness import admin_requests
-from harness.cases import LIMIT_S, until
 from harness.cluster import Node
 from harness.gauges import metrics
 from harness.operated import OperatedCluster
@@ -17,6 +16,7 @@ from harness.reading import to_the_end
 from harness.seed import SEEDED
 from harness.sick_disk import SickDisk, flip_bit
 from harness.speaker import Speaker
+from harness.waiting import LIMIT_S, until
 
 SEALS_AT_ONCE = {"ottla.seal.delay.ms": "300"}
 SCRUBS_OFTEN = {"ottla.scrub.interval.ms": "200", "ottla.scrub.bytes.per.second": "200000000"}

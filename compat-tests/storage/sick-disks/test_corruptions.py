@@ -9,11 +9,11 @@ from confluent_kafka import Producer
 from sick_cluster import SCRUBS_OFTEN, SickCluster, files_of
 
 from harness import load, tiered
-from harness.cases import LIMIT_S
 from harness.cluster import Node
 from harness.operated import ENCRYPTED
 from harness.seed import SEEDED
 from harness.sick_disk import flip_random_bit
+from harness.waiting import LIMIT_S
 
 CORRUPTIONS = int(os.environ.get("OTTLA_CORRUPTIONS", "200"))
 PER_ROUND = 10

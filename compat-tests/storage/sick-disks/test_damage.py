@@ -21,13 +21,13 @@ from sick_cluster import (
 )
 
 from harness import admin_requests, tiered
-from harness.cases import LIMIT_S, until
 from harness.cluster import Node
 from harness.operated import rejected
 from harness.seed import SEEDED
 from harness.sick_disk import Fault, flip_bit
 from harness.speaker import Speaker
 from harness.volume import ask
+from harness.waiting import LIMIT_S, until
 
 # Every read goes to the disk.
 UNCACHED = {"ottla.tail.cache.bytes": "0", "ottla.idle.memory.percent": "0"}

@@ -10,11 +10,11 @@ from confluent_kafka import Producer
 from sick_cluster import SickCluster, gauges
 
 from harness import admin_requests
-from harness.cases import LIMIT_S, until
 from harness.gauges import peak_memory_bytes
 from harness.seed import SEEDED
 from harness.speaker import Speaker
 from harness.volume import Volume
+from harness.waiting import LIMIT_S, until
 
 VOLUME_BYTES = 200 << 20
 RESERVE_BYTES = VOLUME_BYTES // 20

@@ -11,10 +11,10 @@ from confluent_kafka import Producer
 from sick_cluster import SickCluster, gauges
 
 from harness import load
-from harness.cases import LIMIT_S, until
 from harness.sick_disk import Fault
 from harness.speaker import Speaker
 from harness.volume import ask
+from harness.waiting import LIMIT_S, until
 
 IDEMPOTENT = {"enable.idempotence": True, "log_level": 0}
 QUICK_STALLS = {"ottla.disk.stall.timeout.ms": "1500"}

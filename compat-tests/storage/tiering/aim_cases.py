@@ -9,10 +9,11 @@ import time
 from pathlib import Path
 from tempfile import TemporaryDirectory
 
+import pytest
 from bed import EARLIEST_LOCAL, LATEST, LATEST_TIERED, TIERED, Bed, tiered
 from harness import load
-from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 # In a process of its own, so that it does not share Python's lock with the proxy.
 PRODUCER = """
@@ -55,7 +56,8 @@ def read_beside_a_producer(bed: Bed, topic: str | None) -> tuple[float, float]:
         return BYTES / 1e6 / seconds, float(producer.communicate("", LIMIT_S)[0])
 
 
-def reading_speed(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_reading_speed(work: Path, report: Report) -> None:
     """2 GB of one partition, with 50 ms added to each request; for comparison, the same from the disk."""
     calm = {"remote.log.manager.task.interval.ms": "1000", "log.retention.check.interval.ms": "1000",
             "ottla.tier.restore.point.interval.ms": "300000"}
@@ -120,14 +122,13 @@ def count_puts(work: Path, report: Report, nodes: int) -> None:
             assert bed.offset(topic, LATEST_TIERED, partition) > minutes * 4, "few PUTs, as little was uploaded"
 
 
-def puts_of_small_partitions(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_puts_of_small_partitions(work: Path, report: Report) -> None:
     """One node leads them all."""
     count_puts(work, report, 1)
 
 
-def puts_on_three_nodes(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_puts_on_three_nodes(work: Path, report: Report) -> None:
     """Each node has a replica of every partition, and leads a third."""
     count_puts(work, report, 3)
-
-
-FULL = [reading_speed, puts_of_small_partitions, puts_on_three_nodes]

@@ -16,10 +16,10 @@ from typing import Any, NamedTuple
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 
 from harness import buckets, load
-from harness.cases import LIMIT_S, until
 from harness.cluster import Cluster, Node
 from harness.speaker import Speaker
 from harness.volume import ask
+from harness.waiting import LIMIT_S, until
 
 LATEST, EARLIEST, LARGEST_TIME, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD = range(-1, -7, -1)
 OUT_OF_RANGE, INVALID_CONFIG = 1, 40

@@ -7,8 +7,8 @@ from pathlib import Path
 from typing import Any
 
 from bed import Bed, Settings
-from harness.cases import LIMIT_S
 from harness.cluster import Node
+from harness.waiting import LIMIT_S
 
 
 def ottla(work: Path, *arguments: object, code: int | None = 0, says: str = "") -> str:

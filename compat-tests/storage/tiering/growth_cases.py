@@ -11,12 +11,13 @@ import tempfile
 import time
 from pathlib import Path
 
+import pytest
 from bed import EARLIEST, EARLIEST_LOCAL, LARGEST_TIME, LATEST, Bed, Record, tiered
 from bench.wire import batch
 from commands import erase, offline, online, restorable_end, restore_points, root_key
-from harness.cases import until
 from harness.report import Report, log
 from harness.speaker import Speaker
+from harness.waiting import until
 from history_cases import FEW_RUNS, SMALL_RUNS, await_restore_point, back_up
 
 OLD_TIER = Path(__file__).with_name("tier-1.tar.xz")
@@ -35,7 +36,7 @@ def await_indexed(bed: Bed, topic: str = "t") -> None:
     until("the runs leave the metadata", lambda: 0 < point_bytes(bed) < SMALL_POINT_BYTES)
 
 
-def indexed_runs_behave_as_others(work: Path, _: Report) -> None:
+def test_indexed_runs_behave_as_others(work: Path) -> None:
     """Reads, timestamps, epochs, both kinds of retention, restore and fetching back, over several indexes."""
     with tiered(work, "folder", 3, {**FEW_RUNS, **root_key(work)}) as bed:
         bed.create("t", SMALL_RUNS)
@@ -80,7 +81,7 @@ def indexed_runs_behave_as_others(work: Path, _: Report) -> None:
         bed.check("t")
 
 
-def old_bucket_is_indexed_under_kills(work: Path, _: Report) -> None:
+def test_old_bucket_is_indexed_under_kills(work: Path) -> None:
     """The data directory, key ring and bucket of tier format 1 serve a restore, and then become format 2."""
     with tiered(work, "folder", starts=False, settings=FEW_RUNS) as bed:
         with tarfile.open(OLD_TIER) as archive:
@@ -106,7 +107,7 @@ def old_bucket_is_indexed_under_kills(work: Path, _: Report) -> None:
             bed.check(topic)
 
 
-def completed_erasures_leave_the_metadata(work: Path, _: Report) -> None:
+def test_completed_erasures_leave_the_metadata(work: Path) -> None:
     """They are still listed, and still apply to a backup and to a replica from before them."""
     secured = {"authorizer.class.name": "org.apache.kafka.metadata.authorizer.StandardAuthorizer",
                "super.users": "User:ANONYMOUS"}
@@ -170,7 +171,8 @@ def largest_point_bytes(bed: Bed) -> int:
     return max(sizes)
 
 
-def ten_times_the_runs(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_ten_times_the_runs(work: Path, report: Report) -> None:
     """Start time, memory and restore points with 1 and with 10 million runs differ by at most half."""
     calm = {"remote.log.manager.task.interval.ms": "500", "log.retention.check.interval.ms": "2000",
             "ottla.tier.restore.point.interval.ms": "2000", "broker.session.timeout.ms": "60000"}
@@ -218,9 +220,6 @@ def write_old_tier() -> None:
             for name in ("bucket", bed.nodes[0].data.name, "root.key", "books.json"):
                 archive.add(work / name, name, filter=lambda it: None if "LOG" in it.name or ".sock" in it.name else it)
 
-
-CASES = [indexed_runs_behave_as_others, old_bucket_is_indexed_under_kills, completed_erasures_leave_the_metadata]
-FULL = [ten_times_the_runs]
 
 if __name__ == "__main__":
     write_old_tier()

@@ -6,9 +6,8 @@ from pathlib import Path
 
 from bed import EAGER, LATEST, TIERED, Bed, tiered
 from commands import offline, online, ottla, restorable_end, restore_points, root_key
-from harness.cases import until
 from harness.cluster import Node
-from harness.report import Report
+from harness.waiting import until
 
 STORAGE_ERROR = 56
 KEEPS_POINTS = {"ottla.tier.restore.point.retention.ms": "3600000"}
@@ -58,7 +57,7 @@ def assert_goes_on(bed: Bed) -> None:
     bed.check("t")
 
 
-def side_copy_changes_nothing(work: Path, _: Report) -> None:
+def test_side_copy_changes_nothing(work: Path) -> None:
     """A copy that is served alone reads the tier. Whatever is deleted in it, it changes nothing in the bucket."""
     with tiered(work, size=3, settings=root_key(work)) as bed:
         bed.fill("t")
@@ -84,7 +83,7 @@ def side_copy_changes_nothing(work: Path, _: Report) -> None:
         assert_goes_on(bed)
 
 
-def whole_cluster_from_backups(work: Path, _: Report) -> None:
+def test_whole_cluster_from_backups(work: Path) -> None:
     """The packs that the backups name were replaced by a merge. The records after the backup come back too."""
     with tiered(work, size=3, settings=root_key(work)) as bed:
         bed.create("t", {**TIERED, "local.retention.ms": "1"})
@@ -106,7 +105,7 @@ def whole_cluster_from_backups(work: Path, _: Report) -> None:
         assert points <= restore_points(bed), "a restore point of the earlier history was deleted"
 
 
-def single_node_from_a_backup(work: Path, _: Report) -> None:
+def test_single_node_from_a_backup(work: Path) -> None:
     """It starts without `ottla recover`. Its indexes are newer than the backup, and the last packs in no point."""
     with tiered(work, "folder", settings=FEW_RUNS) as bed:
         (node,) = bed.nodes
@@ -122,7 +121,7 @@ def single_node_from_a_backup(work: Path, _: Report) -> None:
         assert_goes_on(bed)
 
 
-def archived_erasures_apply_to_a_restored_backup(work: Path, _: Report) -> None:
+def test_archived_erasures_apply_to_a_restored_backup(work: Path) -> None:
     """The restore point no longer lists these jobs, so they come from its copy of the archive."""
     with tiered(work, "folder") as bed:
         (node,) = bed.nodes
@@ -143,7 +142,7 @@ def archived_erasures_apply_to_a_restored_backup(work: Path, _: Report) -> None:
         bed.check("local")
 
 
-def impatient_take_over_after_a_restore(work: Path, _: Report) -> None:
+def test_impatient_take_over_after_a_restore(work: Path) -> None:
     """The operator ends the wait for the last owner. Records in indexes, and after the last point, all stay."""
     with tiered(work, "folder", settings=FEW_RUNS) as bed:
         (node,) = bed.nodes
@@ -166,7 +165,7 @@ def impatient_take_over_after_a_restore(work: Path, _: Report) -> None:
         assert epochs == sorted(epochs), epochs
 
 
-def rebuild_keeps_the_records_of_the_restored_cluster(work: Path, _: Report) -> None:
+def test_rebuild_keeps_the_records_of_the_restored_cluster(work: Path) -> None:
     """Packs of the lost cluster hold other records at the offsets that are only on the new cluster's disk."""
     with tiered(work, "folder") as bed:
         (node,) = bed.nodes
@@ -189,7 +188,7 @@ def rebuild_keeps_the_records_of_the_restored_cluster(work: Path, _: Report) -> 
         assert_goes_on(bed)
 
 
-def lost_majority_skips_nothing(work: Path, _: Report) -> None:
+def test_lost_majority_skips_nothing(work: Path) -> None:
     """The surviving controller has not heard of uploads whose records have left the broker's disk."""
     with tiered(work, "folder", 3) as bed:
         first, survivor = bed.nodes[0], bed.nodes[2]
@@ -212,7 +211,7 @@ def lost_majority_skips_nothing(work: Path, _: Report) -> None:
         assert_goes_on(bed)
 
 
-def take_over_keeps_the_way_back(work: Path, _: Report) -> None:
+def test_take_over_keeps_the_way_back(work: Path) -> None:
     """A node starts empty under its old cluster id, and the operator lets it take the bucket."""
     with tiered(work, "folder", starts=False) as bed:
         (node,) = bed.nodes
@@ -239,7 +238,7 @@ def take_over_keeps_the_way_back(work: Path, _: Report) -> None:
         assert_goes_on(bed)
 
 
-def older_restore_point_has_a_deleted_topic(work: Path, _: Report) -> None:
+def test_older_restore_point_has_a_deleted_topic(work: Path) -> None:
     """Its objects stay as long as the point does."""
     with tiered(work, "folder", settings={**KEEPS_POINTS, **FEW_RUNS}) as bed:
         (node,) = bed.nodes
@@ -268,7 +267,7 @@ def older_restore_point_has_a_deleted_topic(work: Path, _: Report) -> None:
         bed.check("t")
 
 
-def manifest_is_rebuilt_from_the_packs(work: Path, _: Report) -> None:
+def test_manifest_is_rebuilt_from_the_packs(work: Path) -> None:
     """All restore points and indexes are lost. A pack that is lost too is an error for consumers, and no skip."""
     with tiered(work, "folder", settings=FEW_RUNS) as bed:
         folder = bed.store.folder
@@ -296,10 +295,3 @@ def manifest_is_rebuilt_from_the_packs(work: Path, _: Report) -> None:
         until("an error", lambda: bed.fetch("t", lost.offset)["error_code"] == STORAGE_ERROR)
         bed.delete_records("t", 2000)
         bed.check("t")
-
-
-CASES = [side_copy_changes_nothing, whole_cluster_from_backups, single_node_from_a_backup,
-         archived_erasures_apply_to_a_restored_backup, impatient_take_over_after_a_restore,
-         rebuild_keeps_the_records_of_the_restored_cluster,
-         lost_majority_skips_nothing, take_over_keeps_the_way_back, older_restore_point_has_a_deleted_topic,
-         manifest_is_rebuilt_from_the_packs]

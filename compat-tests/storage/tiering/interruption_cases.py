@@ -10,9 +10,9 @@ from pathlib import Path
 
 from bed import EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, OUT_OF_RANGE, TIERED, Bed, tiered
 from harness.buckets import SLOW_DOWN, Fault, Request
-from harness.cases import LIMIT_S, until
 from harness.cluster import Node
-from harness.report import Report, log
+from harness.report import log
+from harness.waiting import LIMIT_S, until
 
 LAG = "kafka_server_brokertopicmetrics_remotecopylagbytes"
 PUT_TIMEOUT_S = 16
@@ -57,7 +57,7 @@ def assert_nothing_leaks(bed: Bed, topic: str) -> None:
     bed.await_gone(topic)
 
 
-def retention_bytes_just_above_the_size(work: Path, _: Report) -> None:
+def test_retention_bytes_just_above_the_size(work: Path) -> None:
     """KAFKA-20732: a new leader counted what is in both tiers twice, and deleted it in both."""
     with tiered(work, "folder", 3) as bed:
         bed.create("t", {**TIERED, "local.retention.bytes": "1500000"})
@@ -93,7 +93,7 @@ def change_directory(bed: Bed) -> None:
     until("the log has moved", lambda: places() == [other])
 
 
-def interrupted_between_any_two_steps(work: Path, _: Report) -> None:
+def test_interrupted_between_any_two_steps(work: Path) -> None:
     """KAFKA-15351, 15352, 16711, 16890, 16511, 17062: log starts fell, and objects leaked."""
     interruptions: list[Callable[[Bed], None]] = [change_leader, change_directory, Bed.restart]
     with tiered(work, size=3, starts=False) as bed:
@@ -119,7 +119,7 @@ def interrupted_between_any_two_steps(work: Path, _: Report) -> None:
         assert_nothing_leaks(bed, "t")
 
 
-def put_never_returns_and_bucket_is_away(work: Path, _: Report) -> None:
+def test_put_never_returns_and_bucket_is_away(work: Path) -> None:
     """Aiven's plugin #820 and #596, KAFKA-19530: uploads stopped for good, and no metric said so."""
     with tiered(work) as bed:
         bed.fill("t")
@@ -150,7 +150,7 @@ def put_never_returns_and_bucket_is_away(work: Path, _: Report) -> None:
         assert_nothing_leaks(bed, "t")
 
 
-def slow_start_without_the_manifest(work: Path, _: Report) -> None:
+def test_slow_start_without_the_manifest(work: Path) -> None:
     """KAFKA-19425, 19523: a node that did not know the tier yet answered as if there were none."""
     def watch(node: Node) -> None:
         while not has_ended.wait(0.005):
@@ -184,7 +184,7 @@ def slow_start_without_the_manifest(work: Path, _: Report) -> None:
         assert answers and not [one for one in answers if one[0] == OUT_OF_RANGE or one[1] != 0], set(answers)
 
 
-def paused_uploader_wakes_after_its_successor(work: Path, _: Report) -> None:
+def test_paused_uploader_wakes_after_its_successor(work: Path) -> None:
     """kafka-connect-storage-cloud#800: it overwrote its successor's object."""
     with tiered(work, size=3) as bed:
         bed.fill("t")
@@ -211,7 +211,7 @@ def paused_uploader_wakes_after_its_successor(work: Path, _: Report) -> None:
         assert_nothing_leaks(bed, "t")
 
 
-def topic_made_again_under_its_name(work: Path, _: Report) -> None:
+def test_topic_made_again_under_its_name(work: Path) -> None:
     """redpanda#4466. An upload of the old topic is still on its way."""
     with tiered(work) as bed:
         bed.fill("t")
@@ -230,7 +230,7 @@ def topic_made_again_under_its_name(work: Path, _: Report) -> None:
         bed.check("t")
 
 
-def second_cluster_on_the_prefix(work: Path, _: Report) -> None:
+def test_second_cluster_on_the_prefix(work: Path) -> None:
     """redpanda#4466. A clone of the machine deletes its topic, and the first cluster must not lose it."""
     with tiered(work, "folder") as bed:
         bed.fill("t")
@@ -251,8 +251,3 @@ def second_cluster_on_the_prefix(work: Path, _: Report) -> None:
             clone.check("u")
         bed.restart()
         bed.check("t")
-
-
-CASES = [retention_bytes_just_above_the_size, interrupted_between_any_two_steps, put_never_returns_and_bucket_is_away,
-         slow_start_without_the_manifest, paused_uploader_wakes_after_its_successor, topic_made_again_under_its_name,
-         second_cluster_on_the_prefix]

@@ -10,8 +10,7 @@ from confluent_kafka.admin import ResourceType
 from bed import (EARLIEST, EARLIEST_LOCAL, LARGEST_TIME, LATEST, LATEST_TIERED, OUT_OF_RANGE, PENDING_UPLOAD,
                  RECORD_BYTES, TIERED, Bed, tiered)
 from harness import load, toolchain
-from harness.cases import LIMIT_S, until
-from harness.report import Report
+from harness.waiting import LIMIT_S, until
 from suites import KAFKA
 
 HERE = Path(__file__).resolve().parent
@@ -81,22 +80,22 @@ def whole_story(work: Path, kind: str) -> None:
         assert bed.metric("kafka_server_brokertopicmetrics_remotelogsizebytes") > 3_000_000
 
 
-def on_versitygw(work: Path, _: Report) -> None:
+def test_on_versitygw(work: Path) -> None:
     """A strict S3 server."""
     whole_story(work, "versitygw")
 
 
-def on_moto(work: Path, _: Report) -> None:
+def test_on_moto(work: Path) -> None:
     """A second one."""
     whole_story(work, "moto")
 
 
-def on_a_folder(work: Path, _: Report) -> None:
+def test_on_a_folder(work: Path) -> None:
     """One folder for all nodes."""
     whole_story(work, "folder")
 
 
-def special_offsets(work: Path, _: Report) -> None:
+def test_special_offsets(work: Path) -> None:
     """ListOffsets as Kafka answers it, each offset with the leader epoch of its record."""
     def offsets(topic: str) -> list[int]:
         return [bed.offset(topic, which) for which in (EARLIEST, EARLIEST_LOCAL, LATEST_TIERED, PENDING_UPLOAD, LATEST)]
@@ -128,7 +127,7 @@ def special_offsets(work: Path, _: Report) -> None:
         bed.check("t")
 
 
-def share_group(work: Path, _: Report) -> None:
+def test_share_group(work: Path) -> None:
     """A member gets every record that is only in the tier, once."""
     def has_all() -> bool:
         got.extend((message.offset(), message.value()) for message in member.poll(0.2))
@@ -147,7 +146,7 @@ def share_group(work: Path, _: Report) -> None:
         assert got == [(record.offset, record.value) for record in bed.books["t", 0]], "other records, or some twice"
 
 
-def retention_covers_both_tiers(work: Path, _: Report) -> None:
+def test_retention_covers_both_tiers(work: Path) -> None:
     """By size and by time; the objects go, too."""
     with tiered(work, "folder") as bed:
         bed.create("t", {**TIERED, "retention.bytes": "3000000"})
@@ -163,6 +162,3 @@ def retention_covers_both_tiers(work: Path, _: Report) -> None:
         bed.alter("t", {"retention.ms": "1000"})
         until("all has expired", lambda: bed.offset("t", EARLIEST) == 5000)
         bed.await_gone("t")
-
-
-CASES = [on_versitygw, on_moto, on_a_folder, special_offsets, share_group, retention_covers_both_tiers]

@@ -4,14 +4,13 @@ import time
 from pathlib import Path
 
 from bed import EARLIEST, EARLIEST_LOCAL, LARGEST_TIME, LATEST, LATEST_TIERED, TIERED, tiered
-from harness.cases import until
-from harness.report import Report
+from harness.waiting import until
 
 HOUR_MS = 3_600_000
 ON = {"remote.storage.enable": "true"}
 
 
-def segments_of_one_batch(work: Path, _: Report) -> None:
+def test_segments_of_one_batch(work: Path) -> None:
     """As Kafka's own tests of the tier make them: by a tiny index, or by the internal size."""
     with tiered(work, "folder") as bed:
         for topic, tiny in [("indexed", {"segment.index.bytes": "12", "index.interval.bytes": "1"}),
@@ -24,7 +23,7 @@ def segments_of_one_batch(work: Path, _: Report) -> None:
             bed.check(topic)
 
 
-def old_data_expires_in_parts(work: Path, _: Report) -> None:
+def test_old_data_expires_in_parts(work: Path) -> None:
     """It goes up in one pack, and still leaves by its age and by its size."""
     with tiered(work, "folder") as bed:
         bed.create("t", {"retention.ms": "-1"})
@@ -47,7 +46,7 @@ def old_data_expires_in_parts(work: Path, _: Report) -> None:
         assert 3900 < until("the oldest megabytes expire", lambda: bed.offset("u", EARLIEST)) < 5200
 
 
-def timestamps_in_the_future(work: Path, _: Report) -> None:
+def test_timestamps_in_the_future(work: Path) -> None:
     """They keep nothing on the disk."""
     with tiered(work, "folder") as bed:
         bed.create("t", {**ON, "local.retention.ms": "1000"})
@@ -57,7 +56,7 @@ def timestamps_in_the_future(work: Path, _: Report) -> None:
         bed.check("t")
 
 
-def low_quota(work: Path, _: Report) -> None:
+def test_low_quota(work: Path) -> None:
     """A backlog of hours holds up no other partition and no retention, and a raised quota takes effect."""
     quota = "remote.log.manager.copy.max.bytes.per.second"
     with tiered(work, "folder", settings={quota: "20000"}) as bed:
@@ -79,7 +78,7 @@ def low_quota(work: Path, _: Report) -> None:
         bed.check("u")
 
 
-def what_needs_no_bucket_and_who_may_read_it(work: Path, _: Report) -> None:
+def test_what_needs_no_bucket_and_who_may_read_it(work: Path) -> None:
     """The largest timestamp is local. The debugging consumer is no follower, and gets tiered records."""
     with tiered(work) as bed:
         bed.fill("t")
@@ -98,7 +97,3 @@ def what_needs_no_bucket_and_who_may_read_it(work: Path, _: Report) -> None:
         bed.write("t", 1)
         bed.proxy.fault = lambda _: "away"
         assert bed.offset("t", LARGEST_TIME) == bed.offset("t", LATEST) - 1
-
-
-CASES = [segments_of_one_batch, old_data_expires_in_parts, timestamps_in_the_future, low_quota,
-         what_needs_no_bucket_and_who_may_read_it]

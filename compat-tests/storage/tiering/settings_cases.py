@@ -5,8 +5,7 @@ import subprocess
 from pathlib import Path
 
 from bed import EARLIEST, EARLIEST_LOCAL, INVALID_CONFIG, LATEST_TIERED, OUT_OF_RANGE, TIERED, Bed, tiered
-from harness.cases import until
-from harness.report import Report
+from harness.waiting import until
 
 ON, OFF = {"remote.storage.enable": "true"}, {"remote.storage.enable": "false"}
 # Settings beside remote.storage.enable=true, and the setting that their refusal names.
@@ -35,7 +34,7 @@ def assert_refused(answer: tuple[int, str], words: str) -> None:
     assert answer[0] == INVALID_CONFIG and words in answer[1], f"{answer} instead of a refusal with {words!r}"
 
 
-def kafkas_rules(work: Path, _: Report) -> None:
+def test_kafkas_rules(work: Path) -> None:
     """For new topics and for changes."""
     with tiered(work, "folder") as bed:
         bed.create("t", ON)
@@ -47,7 +46,7 @@ def kafkas_rules(work: Path, _: Report) -> None:
         assert_refused(bed.try_alter("t", OFF), "remote.log.delete.on.disable")
 
 
-def without_a_tier(work: Path, _: Report) -> None:
+def test_without_a_tier(work: Path) -> None:
     """No topic can be tiered without ottla.tier.url, and a node that has lost the setting makes no consumer skip."""
     with tiered(work, "folder") as bed:
         bed.fill("t")
@@ -68,7 +67,7 @@ def without_a_tier(work: Path, _: Report) -> None:
         assert_refused(bed.try_create("t", ON), "Tiered Storage functionality is disabled")
 
 
-def node_with_another_folder(work: Path, _: Report) -> None:
+def test_node_with_another_folder(work: Path) -> None:
     """It uploads nothing that the others could not read, so nothing leaves the disks while it leads."""
     with tiered(work, "folder", 3) as bed:
         bed.fill("t")
@@ -92,7 +91,7 @@ def node_with_another_folder(work: Path, _: Report) -> None:
         bed.check("t")
 
 
-def uploads_are_held_back(work: Path, _: Report) -> None:
+def test_uploads_are_held_back(work: Path) -> None:
     """By remote.copy.lag.ms. What is not uploaded stays on the disk, whatever the local retention says."""
     with tiered(work, "folder") as bed:
         bed.create("t", {**ON, "segment.ms": "100", "remote.copy.lag.ms": "3600000"})
@@ -103,7 +102,7 @@ def uploads_are_held_back(work: Path, _: Report) -> None:
         bed.await_uploaded("t")
 
 
-def copy_disable(work: Path, _: Report) -> None:
+def test_copy_disable(work: Path) -> None:
     """The tier stays readable and still expires, and uploads can go on later."""
     with tiered(work, "folder") as bed:
         bed.fill("t")
@@ -137,7 +136,7 @@ def drop_the_tier(bed: Bed) -> None:
     bed.check("t")
 
 
-def delete_on_disable_off_on_and_off_again(work: Path, _: Report) -> None:
+def test_delete_on_disable_off_on_and_off_again(work: Path) -> None:
     """Nothing of the first time comes back."""
     with tiered(work, "folder") as bed:
         bed.fill("t")
@@ -150,7 +149,7 @@ def delete_on_disable_off_on_and_off_again(work: Path, _: Report) -> None:
         drop_the_tier(bed)
 
 
-def fetch_back(work: Path, _: Report) -> None:
+def test_fetch_back(work: Path) -> None:
     """Every replica gets all records again, aborted ones stay aborted, and the bucket is not needed any more."""
     with tiered(work, size=3) as bed:
         # Behind a marker, which has the broker's time, segment.ms would not divide older records.
@@ -180,7 +179,3 @@ def fetch_back(work: Path, _: Report) -> None:
         bed.cluster.stop()
         for node in bed.nodes:
             subprocess.run([os.environ["OTTLA_BIN"], "verify", node.data], check=True)
-
-
-CASES = [kafkas_rules, without_a_tier, node_with_another_folder, uploads_are_held_back, copy_disable,
-         delete_on_disable_off_on_and_off_again, fetch_back]

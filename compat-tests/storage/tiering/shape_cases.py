@@ -6,9 +6,10 @@ import subprocess
 import time
 from pathlib import Path
 
+import pytest
 from bed import EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, TIERED, Bed, next_offset, tiered
-from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 PACK_BYTES, FAR = 64 << 20, 3 << 30
 
@@ -38,12 +39,13 @@ def switch_on(work: Path, report: Report, megabytes: int, rate: int) -> None:
         bed.check("t")
 
 
-def switched_on_for_old_data(work: Path, report: Report) -> None:
+def test_switched_on_for_old_data(work: Path, report: Report) -> None:
     """Aiven's plugin #699 and #521: the upload saturated the disk."""
     switch_on(work, report, 140, 20_000_000)
 
 
-def switched_on_for_much_old_data(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_switched_on_for_much_old_data(work: Path, report: Report) -> None:
     """The same with a gigabyte."""
     switch_on(work, report, 1000, 50_000_000)
 
@@ -75,17 +77,18 @@ def fetch_fifty(work: Path, report: Report, seconds: int) -> None:
         assert growth < 48 << 20, f"memory has grown by {growth} bytes"
 
 
-def fifty_tiered_partitions_and_a_local_one(work: Path, report: Report) -> None:
+def test_fifty_tiered_partitions_and_a_local_one(work: Path, report: Report) -> None:
     """KAFKA-14915, 19763: one partition of a fetch was served, and then memory leaked."""
     fetch_fifty(work, report, 4)
 
 
-def fifty_tiered_partitions_for_minutes(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_fifty_tiered_partitions_for_minutes(work: Path, report: Report) -> None:
     """The same for longer."""
     fetch_fifty(work, report, 180)
 
 
-def read_committed_across_runs(work: Path, _: Report) -> None:
+def test_read_committed_across_runs(work: Path) -> None:
     """KAFKA-16780, 17801: each fetch searched all later segments for aborts, or missed one."""
     with tiered(work) as bed:
         bed.create("t", {**TIERED, "local.retention.bytes": "1"})
@@ -117,7 +120,7 @@ def read_committed_across_runs(work: Path, _: Report) -> None:
             bed.check("t", start)
 
 
-def once_compacted_topic_with_gaps(work: Path, _: Report) -> None:
+def test_once_compacted_topic_with_gaps(work: Path) -> None:
     """KAFKA-15388: a fetch in a gap at the end of a segment got nothing, for ever."""
     with tiered(work, "folder") as bed:
         bed.create("t", {"cleanup.policy": "compact", "segment.ms": "100", "min.cleanable.dirty.ratio": "0",
@@ -159,7 +162,7 @@ def shift(bed: Bed, first: int) -> None:
     bed.books["t", 0] = [one._replace(offset=one.offset + FAR * (one.offset >= first)) for one in bed.books["t", 0]]
 
 
-def run_over_two_billion_offsets_is_merged(work: Path, _: Report) -> None:
+def test_run_over_two_billion_offsets_is_merged(work: Path) -> None:
     """automq#3339: merging lost the records of a run whose offsets did not fit into 32 bits."""
     with tiered(work, "folder", settings={"ottla.tier.url": ""}) as bed:
         bed.create("t", {"retention.ms": "-1"})
@@ -184,8 +187,3 @@ def run_over_two_billion_offsets_is_merged(work: Path, _: Report) -> None:
         for start in (0, 1 << 31, FAR + 150):
             bed.check("t", start)
         assert bed.offset("t", bed.books["t", 0][100].timestamp) == FAR + 100
-
-
-CASES = [switched_on_for_old_data, fifty_tiered_partitions_and_a_local_one, read_committed_across_runs,
-         once_compacted_topic_with_gaps, run_over_two_billion_offsets_is_merged]
-FULL = [switched_on_for_much_old_data, fifty_tiered_partitions_for_minutes]

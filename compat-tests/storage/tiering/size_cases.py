@@ -8,11 +8,12 @@ from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
 
+import pytest
 from aim_cases import CONSUMER, PRODUCER, RECORD_BYTES
 from bed import EARLIEST_LOCAL, LATEST, LATEST_TIERED, Bed, tiered
 from harness import load
-from harness.cases import LIMIT_S, until
 from harness.report import Report
+from harness.waiting import LIMIT_S, until
 
 CALM = {"remote.log.manager.task.interval.ms": "2000", "log.retention.check.interval.ms": "2000",
         "ottla.tier.restore.point.interval.ms": "30000", "broker.session.timeout.ms": "30000"}
@@ -32,7 +33,8 @@ def busy(bed: Bed, report: Report, name: str) -> Iterator[None]:
     report.figure(f"{name}-memory", bed.nodes[0].memory_bytes() >> 20, "MiB")
 
 
-def twenty_gigabytes(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_twenty_gigabytes(work: Path, report: Report) -> None:
     """They pass through a gigabyte of local retention, are read from the start, and lose one key."""
     with tiered(work, "folder", settings=CALM) as bed:
         bed.create("live", {})
@@ -54,7 +56,8 @@ def twenty_gigabytes(work: Path, report: Report) -> None:
         assert [sum(column) for column in zip(*found, strict=True)] == [0, 1]
 
 
-def hundred_thousand_partitions(work: Path, report: Report) -> None:
+@pytest.mark.full
+def test_hundred_thousand_partitions(work: Path, report: Report) -> None:
     """Each gets two runs. Their number does not show in the PUTs, and they are read after a kill."""
     with tiered(work, settings=CALM) as bed:
         bed.create("live", {})
@@ -77,6 +80,3 @@ def hundred_thousand_partitions(work: Path, report: Report) -> None:
         with busy(bed, report, "100000-partitions-read-3000"):
             for topic in (topics[0], topics[50], topics[-1]):
                 bed.check(topic)
-
-
-FULL = [twenty_gigabytes, hundred_thousand_partitions]

@@ -9,14 +9,13 @@ from bed import EARLIEST, LATEST_TIERED, OUT_OF_RANGE, Bed, tiered
 from chaos.shims import Shims
 from harness import buckets, toolchain
 from harness.buckets import NO_SUCH_KEY, Fault, FaultProxy, Request
-from harness.cases import until
-from harness.report import Report
 from harness.stores import KEY, must
+from harness.waiting import until
 
 FETCH_ERRORS = "kafka_server_brokertopicmetrics_remotefetcherrors_total"
 
 
-def a_thousand_and_one_objects(work: Path, _: Report) -> None:
+def test_a_thousand_and_one_objects(work: Path) -> None:
     """A listing has pages. What lies behind the first is found, and strangers' objects stay."""
     with tiered(work) as bed:
         bed.fill("t")
@@ -49,12 +48,12 @@ def spoilt_reads(work: Path, fault: Fault) -> None:
             bed.proxy.heal()
 
 
-def short_body(work: Path, _: Report) -> None:
+def test_short_body(work: Path) -> None:
     """The connection breaks in the middle."""
     spoilt_reads(work, "short")
 
 
-def wrong_body(work: Path, _: Report) -> None:
+def test_wrong_body(work: Path) -> None:
     """Bits have flipped on their way down; and on their way up, where the store notices."""
     def flip(request: Request) -> Fault:
         if request.is_for("PUT"):
@@ -70,12 +69,12 @@ def wrong_body(work: Path, _: Report) -> None:
         assert bed.offset("t", LATEST_TIERED) == -1 and not bed.packs_with("t")
 
 
-def live_pack_is_not_found(work: Path, _: Report) -> None:
+def test_live_pack_is_not_found(work: Path) -> None:
     """A 404 is no reason to believe that the records are gone."""
     spoilt_reads(work, NO_SUCH_KEY)
 
 
-def folder_is_not_mounted(work: Path, _: Report) -> None:
+def test_folder_is_not_mounted(work: Path) -> None:
     """A node starts and takes records without it, and writes nothing in its place."""
     with tiered(work, "folder") as bed:
         bed.fill("t")
@@ -91,7 +90,7 @@ def folder_is_not_mounted(work: Path, _: Report) -> None:
         bed.await_tiered("t")
 
 
-def clock_an_hour_off(work: Path, _: Report) -> None:
+def test_clock_an_hour_off(work: Path) -> None:
     """The store refuses the signatures. The log says why, nothing is lost, and the work goes on afterwards."""
     with tiered(work, starts=False) as bed:
         shims = Shims(bed.cluster, work)
@@ -141,7 +140,7 @@ class Issuer:
         return (200, inner) if "WebIdentityToken=proof" in shown else (403, "")
 
 
-def credentials_that_expire(work: Path, _: Report) -> None:
+def test_credentials_that_expire(work: Path) -> None:
     """Every source but fixed keys gives new ones without a restart, and only the named one is asked."""
     keys, proof = work / "keys", work / "proof"
     proof.write_text("proof")
@@ -173,7 +172,7 @@ def credentials_that_expire(work: Path, _: Report) -> None:
         assert "session-" not in node.log.read_text() and "=proof" not in node.log.read_text()
 
 
-def tls_and_wrong_settings(work: Path, _: Report) -> None:
+def test_tls_and_wrong_settings(work: Path) -> None:
     """A store that is not trusted, a wrong secret and a missing bucket: the node runs, and its log says what to do."""
     toolchain.need("openssl")
     key, certificate = work / "store.key", work / "store.pem"
@@ -198,7 +197,3 @@ def tls_and_wrong_settings(work: Path, _: Report) -> None:
         node.start()
         bed.fill("t")
         bed.check("t")
-
-
-CASES = [a_thousand_and_one_objects, short_body, wrong_body, live_pack_is_not_found, folder_is_not_mounted,
-         clock_an_hour_off, credentials_that_expire, tls_and_wrong_settings]

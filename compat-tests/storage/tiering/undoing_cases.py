@@ -6,8 +6,7 @@ from pathlib import Path
 from bed import EARLIEST, EARLIEST_LOCAL, LATEST, LATEST_TIERED, TIERED, Bed, tiered
 from commands import offline, online, root_key
 from growth_cases import await_indexed
-from harness.cases import until
-from harness.report import Report
+from harness.waiting import until
 from history_cases import (
     FEW_RUNS,
     SMALL_RUNS,
@@ -27,7 +26,7 @@ def restart_from(bed: Bed, backup: Path) -> None:
     bed.nodes[0].start()
 
 
-def backup_undoes_a_deletion(work: Path, _: Report) -> None:
+def test_backup_undoes_a_deletion(work: Path) -> None:
     """Retention, DeleteRecords and the deletion of a topic have emptied the bucket. The backup fills it again."""
     with tiered(work, "folder") as bed:
         topics = ("expired", "trimmed", "t")
@@ -52,7 +51,7 @@ def backup_undoes_a_deletion(work: Path, _: Report) -> None:
         assert_goes_on(bed)
 
 
-def abandoned_packs_are_never_adopted(work: Path, _: Report) -> None:
+def test_abandoned_packs_are_never_adopted(work: Path) -> None:
     """After `restore-cluster`, new records have the offsets of those that were uploaded behind the restore point."""
     with tiered(work, "folder") as bed:
         (node,) = bed.nodes
@@ -77,7 +76,7 @@ def abandoned_packs_are_never_adopted(work: Path, _: Report) -> None:
         assert bed.offset("t", LATEST) == 150
 
 
-def indexed_tier_gets_a_proof_and_idles_with_a_hole(work: Path, _: Report) -> None:
+def test_indexed_tier_gets_a_proof_and_idles_with_a_hole(work: Path) -> None:
     """An index is no run of records. A hole among packs of different orders makes no index be rewritten for ever."""
     with tiered(work, "folder", settings={**FEW_RUNS, **root_key(work)}) as bed:
         bed.create("t", SMALL_RUNS)
@@ -102,7 +101,7 @@ def indexed_tier_gets_a_proof_and_idles_with_a_hole(work: Path, _: Report) -> No
         assert len(bed.store.objects("packs").keys() - before.keys()) <= 3
 
 
-def erasure_waits_for_a_bucket_of_another_owner(work: Path, _: Report) -> None:
+def test_erasure_waits_for_a_bucket_of_another_owner(work: Path) -> None:
     """A cluster that starts empty under an old id cannot reach the records in that id's bucket."""
     with tiered(work, "folder", starts=False) as bed:
         (node,) = bed.nodes
@@ -118,7 +117,3 @@ def erasure_waits_for_a_bucket_of_another_owner(work: Path, _: Report) -> None:
         until("the other owner is found", lambda: bed.has("tier_other_owner"))
         bed.create("t", {})
         online(bed, "erase", "--topic", "t", "--key", "a", "--yes", "--timeout", 2, code=3)
-
-
-CASES = [backup_undoes_a_deletion, abandoned_packs_are_never_adopted, indexed_tier_gets_a_proof_and_idles_with_a_hole,
-         erasure_waits_for_a_bucket_of_another_owner]

@@ -11,8 +11,8 @@ from pathlib import Path
 from bed import EARLIEST, TIERED, Bed, tiered
 from commands import erase, offline, online, root_key
 from harness.buckets import SLOW_DOWN, Fault, Request
-from harness.cases import until
 from harness.report import Report
+from harness.waiting import until
 from history_cases import FEW_RUNS, SMALL_RUNS, await_restore_point
 
 LARGE = "large"
@@ -40,7 +40,7 @@ def forget_key(bed: Bed, topic: str, keys: list[str], key: str) -> list[bytes]:
     return values
 
 
-def deleted_records_leave_shared_objects(work: Path, _: Report) -> None:
+def test_deleted_records_leave_shared_objects(work: Path) -> None:
     """Deleted, expired and tombstoned records share packs with a topic that stays, in the image and in indexes."""
     settings = {"ottla.reclaim.delay.max.ms": "12000", "ottla.tier.restore.point.retention.ms": "3600000", **FEW_RUNS}
     with tiered(work, "folder", settings={**settings, "remote.log.manager.task.interval.ms": "300"}) as bed:
@@ -73,7 +73,7 @@ def deleted_records_leave_shared_objects(work: Path, _: Report) -> None:
         bed.check(LARGE)
 
 
-def erasure_rewrites_only_what_matches(work: Path, _: Report) -> None:
+def test_erasure_rewrites_only_what_matches(work: Path) -> None:
     """A key that does not occur costs no PUT of a pack. One that does is gone from the runs of an index, too."""
     with tiered(work, settings={**FEW_RUNS, "ottla.tier.copy.compacted": "false"}) as bed:
         keys = [f"key-{number % 500}" for number in range(2000)]
@@ -90,7 +90,7 @@ def erasure_rewrites_only_what_matches(work: Path, _: Report) -> None:
         bed.check("t")
 
 
-def one_request_in_a_hundred_fails(work: Path, _: Report) -> None:
+def test_one_request_in_a_hundred_fails(work: Path) -> None:
     """Uploads, merging, indexing, erasure and deletion all finish, with hundreds of runs in one pack."""
     with tiered(work, size=3, settings={"ottla.tier.metadata.runs": "2000"}) as bed:
         chance, lock, numbers = random.Random(61), threading.Lock(), itertools.count()
@@ -121,7 +121,7 @@ def one_request_in_a_hundred_fails(work: Path, _: Report) -> None:
         assert bed.proxy.counts["spoilt"] >= 5, bed.proxy.counts
 
 
-def erasure_every_eight_seconds(work: Path, report: Report) -> None:
+def test_erasure_every_eight_seconds(work: Path, report: Report) -> None:
     """Every key occurs in every pack, and one pass over them takes longer than the interval between jobs."""
     with tiered(work, settings={"remote.log.manager.task.interval.ms": "700"}) as bed:
         keys = [f"key-{number % 50}" for number in range(3000)]
@@ -152,7 +152,7 @@ def erasure_every_eight_seconds(work: Path, report: Report) -> None:
         bed.check("t")
 
 
-def root_key_changed_by_restarts(work: Path, _: Report) -> None:
+def test_root_key_changed_by_restarts(work: Path) -> None:
     """The tier follows without `rotate-root`. Until it has, the old key is listed, and its loss is reported."""
     settings = root_key(work)
     with tiered(work, settings=settings) as bed:
@@ -189,7 +189,7 @@ def root_key_changed_by_restarts(work: Path, _: Report) -> None:
         offline(node, "restore-cluster", "--dry-run")
 
 
-def lost_key_object(work: Path, _: Report) -> None:
+def test_lost_key_object(work: Path) -> None:
     """A broker that has the key in memory writes it again. If none has, the dry run and the health say so."""
     with tiered(work, "folder", settings=root_key(work)) as bed:
         (node,) = bed.nodes
@@ -212,7 +212,7 @@ def lost_key_object(work: Path, _: Report) -> None:
         assert bed.offset("t", EARLIEST) == 0
 
 
-def restore_points_hold_no_password(work: Path, _: Report) -> None:
+def test_restore_points_hold_no_password(work: Path) -> None:
     """Without a root key they are not encrypted. Other users cannot read the files of a folder."""
     with tiered(work, "folder") as bed:
         secret = "planted-password"
@@ -225,7 +225,3 @@ def restore_points_hold_no_password(work: Path, _: Report) -> None:
         assert bed.store.folder and not bucket_has(bed, secret.encode())
         bed.cluster.kill()
         assert not any((bed.store.folder / name).stat().st_mode & 0o007 for name in bed.store.objects())
-
-
-CASES = [deleted_records_leave_shared_objects, erasure_rewrites_only_what_matches, one_request_in_a_hundred_fails,
-         erasure_every_eight_seconds, root_key_changed_by_restarts, lost_key_object, restore_points_hold_no_password]
