@@ -98,7 +98,7 @@ struct AclResourceArgs {
     #[arg(long, value_name = "ID")]
     delegation_token: Vec<String>,
 
-    /// A user as the ACL's resource, for permissions on that user's delegation tokens or role membership.
+    /// A user resource. ACLs on a user control access to that user's delegation tokens and role membership.
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
 }

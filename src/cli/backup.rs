@@ -13,16 +13,16 @@ use ottla_config::Loaded;
 use ottla_server::{AdminCommand, AdminResponse, SOCKET};
 
 /// What is said of a backup that the broker has made and this command cannot find.
-const ELSEWHERE: &str = "backup not found: the broker wrote the backup, but this command cannot see it. Choose a \
-    directory that both can access. The broker may run in a container, which has its own file system. Under systemd, \
-    the broker has a private /tmp and /var/tmp, which are deleted when the service stops";
+const ELSEWHERE: &str = "backup not found: the broker wrote the backup to a directory that this command cannot see. \
+    The broker may be running in a container, or under systemd with a private /tmp and /var/tmp (deleted when the \
+    service stops). Choose a directory that the broker and this command share";
 
-const RING_NOT_COPIED: &str = "The backup is encrypted and does not include the key ring, which holds the encryption \
-    keys. Copy this node's key ring now, and store the copy separately from the backup. The key ring is the file \
-    key-ring in the data directory, unless ottla.encryption.key.ring sets another path.";
-const RING_NOT_RESTORED: &str = "The directories are encrypted. Before you start the node, set \
-    ottla.encryption.root.key. Then either copy the node's current key ring to a file named key-ring in one of the \
-    directories, or set ottla.encryption.key.ring to its path.";
+const RING_NOT_COPIED: &str = "The backup is encrypted and does not include the key ring, the file that holds the \
+    encryption keys. Copy that file now and store it separately from the backup. Its path is set by \
+    ottla.encryption.key.ring (default: `key-ring` in the data directory).";
+const RING_NOT_RESTORED: &str = "The restored data is encrypted. Before you start the node:\n  1. Set \
+    ottla.encryption.root.key.\n  2. Copy the node's current key ring (the file `key-ring`) into a restored \
+    directory, or set ottla.encryption.key.ring to the file's path.";
 
 /// Create a consistent backup of a running broker.
 ///
@@ -115,7 +115,8 @@ pub(super) struct Restore {
     /// The backup directory.
     backup: PathBuf,
 
-    /// The empty or new directories to restore into: one for each data directory in the backup, in log.dirs order.
+    /// The directories to restore into, which must be empty or new. Specify one for each data directory in the backup,
+    /// in log.dirs order.
     #[arg(required = true, value_name = "DATA_DIR")]
     directories: Vec<PathBuf>,
 }

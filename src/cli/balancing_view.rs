@@ -34,8 +34,8 @@ pub(super) struct BalancingArgs {
     #[arg(long)]
     pub dry_run: bool,
 
-    /// Limit each broker's incoming and outgoing reassignment traffic to this many bytes per second each, such as 20MB
-    /// or 1GiB. The limit is saved as a cluster setting, so it also applies to later runs
+    /// Limit reassignment traffic per broker, in bytes per second, such as 20MB or 1GiB. The limit applies separately
+    /// to incoming and outgoing traffic. It is saved as a cluster setting for later runs
     #[arg(long, value_name = "RATE", value_parser = balancing::parse_rate, allow_negative_numbers = true)]
     throttle: Option<u64>,
 
@@ -156,8 +156,12 @@ fn print_tables(plan: &BalancingReport, in_error: &[Obstacle]) {
     }
     print_line(format_args!("\n{}.", words::work_left(plan)));
     let pinned = Some(plan.pinned_topics.join(", ")).filter(|topics| !topics.is_empty());
-    let pinned =
-        pinned.map(|topics| format!("Manually reassigned topics are skipped until the next balancing run: {topics}"));
+    let pinned = pinned.map(|topics| {
+        format!(
+            "These topics were reassigned manually and will not be moved until you start a \
+            new balancing run: {topics}"
+        )
+    });
     let obstacles = plan.obstacles.iter().filter(|obstacle| !in_error.contains(obstacle)).map(words::obstacle);
     for sentence in words::rest(plan).into_iter().chain(obstacles).chain(pinned) {
         print_line(format_args!("{}.", printable(&sentence)));

@@ -137,14 +137,14 @@ struct MirrorActionArgs {
     #[arg(long, help_heading = ACTIONS)]
     start: bool,
 
-    /// Cut over: wait until writes to the source have stopped and all records are copied, then make all the mirrored
-    /// topics writable at the same time
+    /// Cut over to this cluster. Once writes to the source have stopped and all records are copied, all mirrored topics
+    /// become writable together
     #[arg(long, help_heading = ACTIONS)]
     stop: bool,
 
-    /// Fail back after a failover to another Ottla cluster, which is now the mirror's source. The local topics become
-    /// read-only, and only the records that they lack are copied. Records that exist only on this cluster are saved to
-    /// the --save file and then removed from the topics
+    /// Fail back to this cluster from the Ottla cluster that took over (the mirror's source). Local topics become
+    /// read-only while the missing records are copied. Records that exist only on this cluster are saved to the --save
+    /// file and then removed
     #[arg(long, help_heading = ACTIONS)]
     failback: bool,
 
@@ -156,8 +156,8 @@ struct MirrorActionArgs {
     #[arg(long, help_heading = ACTIONS)]
     resume: bool,
 
-    /// Resume mirroring the failed partitions, which can lose records. Run `--describe --failed` first to see what
-    /// would be lost
+    /// Resume mirroring of failed partitions. This action can lose records, so run `--describe --failed` first to see
+    /// what would be lost
     #[arg(long, help_heading = ACTIONS)]
     recover: bool,
 

@@ -27,9 +27,9 @@ pub(super) struct Doctor {
 
     /// Also test writes, using a temporary topic with a random name.
     ///
-    /// The test produces records with every compression codec and with idempotence, reads them back, and deletes the
-    /// topic. In a cluster, specify the broker's advertised address. The command needs that address to make this broker
-    /// the topic's leader.
+    /// The test produces and consumes records with every compression codec and with idempotence, then deletes the
+    /// topic. In a cluster, specify the broker's advertised address, so that the test can place the topic on that
+    /// broker.
     #[arg(long)]
     write: bool,
 

@@ -46,8 +46,8 @@ pub(super) struct DrainArgs {
     #[arg(long)]
     wait: bool,
 
-    /// Wait for the drain to complete, then unregister the brokers and remove the nodes from the controller quorum.
-    /// Safe to rerun if interrupted
+    /// Wait for the drain to complete, then unregister the brokers and remove them from the controller quorum. If the
+    /// command is interrupted, you can safely rerun it
     #[arg(long)]
     remove: bool,
 
@@ -184,9 +184,8 @@ impl DrainArgs {
 fn stuck(brokers: &[i32], obstacles: &[Obstacle]) -> String {
     let (reasons, ids) = (reasons(obstacles), id_list(brokers, " "));
     format!(
-        "The drain is stuck.{reasons}\nIt stays active and moves the replicas that it can. The remaining replicas move \
-         once the problem is resolved.\nDraining brokers get no new replicas, so you cannot create a topic whose \
-         replication factor exceeds the number of remaining brokers.\nTo cancel the drain, run `ottla drain {ids} \
-         --cancel`."
+        "The drain is stuck.{reasons}\nIt stays active: replicas that can move do so now, and the rest follow once \
+         you fix the problem.\nMeanwhile, a new topic's replication factor cannot exceed the number of brokers that \
+         are not draining.\nTo cancel the drain, run `ottla drain {ids} --cancel`."
     )
 }

@@ -19,8 +19,8 @@ use ottla_client::KafkaClient;
 use ottla_tools::receipt::root_keys;
 
 const SAME_ROOT: &str = "the root key has not changed. Do not remove the old key yet. On every node, put the new key \
-    first in the file or other source that ottla.encryption.root.key names. If that source is an environment variable, \
-    restart the nodes and rerun with --restarted";
+    first in the key source (ottla.encryption.root.key). If the keys come from an environment variable, also restart \
+    the nodes and rerun with --restarted";
 const PRICE_OF_DELETED: &str = "All backups of deleted encrypted topics will become unreadable.";
 
 /// Show the status of encryption at rest, and rotate or retire keys.
@@ -60,8 +60,8 @@ enum EncryptionVerb {
         #[arg(long)]
         topic: String,
     },
-    /// Re-encrypt a topic with a new key and destroy its old keys. Older backups of the topic become unreadable. Asks
-    /// for confirmation
+    /// Re-encrypt a topic with a new key and destroy its old keys. Older backups of the topic become unreadable. The
+    /// command asks for confirmation
     #[command(group(ArgGroup::new("whose").args(["topic", "deleted"]).required(true)))]
     Retire {
         /// The topic whose keys to retire
@@ -72,11 +72,11 @@ enum EncryptionVerb {
         #[arg(long)]
         deleted: bool,
     },
-    /// Re-encrypt all data keys with a new root key. First, on every node, add the new key above the old one in the
-    /// source that ottla.encryption.root.key names
+    /// Re-encrypt all data keys with a new root key. Before you run this command, add the new key above the old one in
+    /// every node's key source (ottla.encryption.root.key)
     RotateRoot {
-        /// Proceed even if the root key fingerprint does not change. Use this if the nodes were already restarted with
-        /// the new key
+        /// Skip the check that the root key has changed. Use this flag if you already restarted the nodes with the new
+        /// key
         #[arg(long)]
         restarted: bool,
     },
@@ -144,8 +144,8 @@ impl EncryptionArgs {
         let needed = needed_root_keys(&answers);
         let verdict = needed.iter().find(|it| !it.missing_on.is_empty()).map_or(Ok(ExitCode::SUCCESS), |it| {
             Err(format!(
-                "the bucket requires root key {}, which is missing on some nodes. Add this key after the current one \
-                 in the file or other source that ottla.encryption.root.key names",
+                "the bucket requires root key {}, which is missing on some nodes. Add the missing key to their key \
+                 source (ottla.encryption.root.key), after the current key",
                 it.tier.fingerprint
             ))
         });

@@ -17,8 +17,8 @@ use ottla_tools::groups::{
     delete_offsets, overviews_by_admin_api, plan_reset,
 };
 
-const NO_FACTS: &str = "ottla: time lag, lag trends and rebalance history are unavailable: the group coordinator \
-    does not run Ottla, or runs an earlier version.";
+const NO_FACTS: &str = "ottla: time lag, lag trends and rebalance history are unavailable: the group coordinator is \
+    not an Ottla broker, or its version is too old.";
 
 /// List, describe and delete consumer groups, and reset their offsets.
 ///

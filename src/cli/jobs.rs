@@ -35,8 +35,8 @@ const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 // A doc comment would become the help of the command.
 #[derive(Args)]
 pub(super) struct JobArgs {
-    /// Wait up to this many seconds for the job to complete everywhere, even on brokers that are currently unavailable.
-    /// By default, the command waits only for the live brokers and tiered storage
+    /// Wait up to this many seconds for all brokers to complete the job, including brokers that are down. By default,
+    /// the command waits only for live brokers and tiered storage
     #[arg(long, value_name = "SECONDS", global = true)]
     timeout: Option<u32>,
 
@@ -122,7 +122,11 @@ impl JobArgs {
                 Ok(Some(receipt)) if self.is_over(&receipt.order) => return Ok(receipt),
                 Ok(Some(receipt)) => {
                     let (done, left) = (receipt.reached.len(), receipt.not_reached.len());
-                    line.show(env.now(), &format!("{done} of {} locations complete", done + left), Vec::new());
+                    line.show(
+                        env.now(),
+                        &format!("complete in {done} of {} storage locations", done + left),
+                        Vec::new(),
+                    );
                     known = Some(receipt);
                 }
                 Ok(None) if known.is_some() || env.now() < began + UNKNOWN_TIMEOUT => {}

@@ -59,7 +59,7 @@ pub(super) struct KafkaAclsArgs {
     /// A delegation token, or * for all.
     #[arg(long)]
     delegation_token: Vec<String>,
-    /// A user as the ACL's resource, for permissions on that user's delegation tokens or role membership.
+    /// A user resource. ACLs on a user control access to that user's delegation tokens and role membership.
     #[arg(long)]
     user_principal: Vec<String>,
     /// The cluster resource. A cluster name after the flag is accepted but ignored.

@@ -65,12 +65,15 @@ impl ImportArgs {
         let import = async |env: &Env, transfer: &Transfer<'_>| ottla_offline::import(env, transfer).await;
         run("import", &self.sources, config, import, |report| {
             print_line(format!("Imported {report}."));
-            print_line(format!("Start node {} with the same settings and --data-dir.", config.broker().node_id));
+            print_line(format!(
+                "Start node {} with the same settings and --data-dir that you used for this import.",
+                config.broker().node_id
+            ));
             if let factor @ 2.. = report.replication_factor {
                 print_line(format!(
-                    "Every partition now has one replica. To restore replication, format empty directories for the \
-                     other nodes with `ottla storage format --cluster-id {}`. Then start those nodes and run `ottla \
-                     balance --replication-factor {factor}`.",
+                    "Every partition now has one replica. To restore replication:\n  1. On each other node, format an \
+                     empty directory with `ottla storage format --cluster-id {}`.\n  2. Start those nodes.\n  3. Run \
+                     `ottla balance --replication-factor {factor}`.",
                     report.image.cluster_id
                 ));
             }
@@ -87,7 +90,10 @@ impl ExportArgs {
             let (node, path) = (config.broker().node_id, config.broker().log_dirs.join(","));
             print_line(format!("Start Kafka as node {node} with log.dirs={path}. Do not set metadata.log.dir."));
             if report.replication_factor > 1 {
-                print_line("Every partition now has one replica. Add brokers, then run kafka-reassign-partitions.");
+                print_line(
+                    "Every partition now has one replica. To restore replication, add brokers and run \
+                    kafka-reassign-partitions.",
+                );
             }
         })
     }

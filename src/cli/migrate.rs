@@ -121,12 +121,12 @@ struct CompareArgs {
     #[arg(long)]
     no_acls: bool,
 
-    /// Compare while clients still use the source. The target may be missing the newest records and offset commits
+    /// Compare while clients still use the source. The target is allowed to lag behind on records and offset commits
     #[arg(long, conflicts_with = "after_stop")]
     while_mirroring: bool,
 
-    /// Compare after the cutover. The target may have newer records and offset commits, and may have deleted old
-    /// records
+    /// Compare after the cutover. Newer records, newer offset commits and deleted old records on the target are not
+    /// reported as differences
     #[arg(long)]
     after_stop: bool,
 
@@ -233,7 +233,8 @@ async fn connect(
 
 /// The properties of a profile or a file, which must say where the cluster is.
 fn properties_of(profile: &str) -> Result<Vec<(String, String)>, String> {
-    let file = profiles::file_of(Some(profile)).map_err(|why| format!("{profile} is not HOST:PORT. {why}"))?;
+    let file =
+        profiles::file_of(Some(profile)).map_err(|why| format!("{profile} is not a HOST:PORT address. {why}"))?;
     let file = file.unwrap_or_default();
     let entries = parse_properties(&read_text(&file)?).map_err(|why| format!("{}: {why}", file.display()))?;
     let properties: Vec<_> = entries.into_iter().map(|(key, entry)| (key, entry.value)).collect();

@@ -21,11 +21,11 @@ use ottla_base::phrases::{counted, printable, time_span};
 use ottla_client::KafkaClient;
 use ottla_tools::mirrors::{self, MirrorStop, MirrorTopicChoice, words};
 
-const GOES_ON: &str =
-    "The cutover continues. Rerun this command to keep waiting. To cancel the cutover, use --resume instead of --stop.";
+const GOES_ON: &str = "The cutover continues in the background. Rerun this command to keep waiting. To cancel the \
+    cutover, use --resume instead of --stop.";
 const NO_TOPICS: &str = "The mirror has no topics, so nothing was copied. Run --start or --failback first";
-const IS_FINAL: &str = "The topics are STOPPED, and a cutover cannot be undone. To mirror a topic again, first \
-    delete it from this cluster";
+const IS_FINAL: &str = "These topics have been cut over, so their mirroring has stopped permanently. To mirror a \
+    topic again, first delete the topic from this cluster";
 
 /// One command to one mirror.
 pub(super) struct MirrorInvocation<'a> {
@@ -61,9 +61,9 @@ impl MirrorInvocation<'_> {
         }
         self.choice.check(topics.iter().map(String::as_str), "the source").map_err(|why| {
             format!(
-                "{why}. Check the mirror's topics.include and topics.exclude settings, and that its principal is \
-                 authorized to describe the topics.\nMatching topics that are created on the source later will still \
-                 be mirrored. Current state: {}.",
+                "{why}. Check the mirror's topics.include and topics.exclude settings. Also check that the mirror has \
+                 Describe permission on the source topics.\nIf a matching topic is created later, it will be \
+                 mirrored. Current state: {}.",
                 words::states(&mirror)
             )
         })?;
@@ -90,7 +90,9 @@ impl MirrorInvocation<'_> {
             topics => {
                 let count = counted(topics.len(), "topic");
                 self.done(
-                    format!("Recovering {count} despite the data loss. Use --describe to check that mirroring resumes"),
+                    format!(
+                        "Resuming mirroring of {count} and accepting the data loss. Use --describe to check progress"
+                    ),
                     topics,
                 )
             }
@@ -106,7 +108,10 @@ impl MirrorInvocation<'_> {
         // Nothing else remembers them from now on.
         self.tell_of(mirror, MirrorTrouble::Late);
         self.done(
-            format!("Deleted mirror {}. Its topics are kept, and its source is no longer monitored", self.name),
+            format!(
+                "Deleted mirror {}. The topics are kept. Ottla no longer checks the source cluster for new records",
+                self.name
+            ),
             &[],
         )
     }
@@ -121,7 +126,7 @@ impl MirrorInvocation<'_> {
             self.tell_of(&before, MirrorTrouble::LeftBehind);
             if self.tell_of(&before, MirrorTrouble::Late) > 0 {
                 return Err(
-                    "The topics were already stopped, but the source has received new records since the cutover".into(),
+                    "The cutover is already complete, but the source has received new records since then".into()
                 );
             }
             let sentence = format!("Nothing is left to stop: {}", words::states(&before));
@@ -165,7 +170,10 @@ impl MirrorInvocation<'_> {
         notices.for_each(|notice| self.say(words::notice(notice)));
         let stopped = BTreeSet::from_iter(mirror.topics.iter().map(|topic| topic.name.clone()));
         if let Some(gone) = stop.topics.difference(&stopped).next() {
-            return Err(format!("Topic {gone} was deleted during the cutover: {}", words::states(&mirror)));
+            return Err(format!(
+                "Topic {gone} was deleted during the cutover. Current state: {}",
+                words::states(&mirror)
+            ));
         }
         if stopped.is_empty() {
             return Err(NO_TOPICS.into());
@@ -180,7 +188,7 @@ impl MirrorInvocation<'_> {
         let (count, how) =
             (counted(stopped.len(), "topic"), if force { "by force" } else { "with all records copied" });
         let sentence = format!(
-            "{count} STOPPED {how}, after {}. Clients can now produce to this cluster",
+            "{count} STOPPED {how} (took {}). Clients can now produce to this cluster",
             time_span(self.took_ms())
         );
         self.done(sentence, &Vec::from_iter(stopped))
@@ -193,9 +201,10 @@ impl MirrorInvocation<'_> {
         match before.topics.len().saturating_sub(topics.len()) {
             0 => {}
             _ if topics.is_empty() => return Err(IS_FINAL.into()),
-            stopped => {
-                self.say(format!("Skipped {} already STOPPED: a cutover cannot be undone", counted(stopped, "topic")))
-            }
+            stopped => self.say(format!(
+                "Skipped {} whose cutover is already complete and cannot be undone",
+                counted(stopped, "topic")
+            )),
         }
         self.tell_of(&before, MirrorTrouble::Failed);
         self.done(format!("{} {}", counted(topics.len(), "topic"), state.word()), &topics)

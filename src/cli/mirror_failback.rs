@@ -15,8 +15,8 @@ use ottla_admin::mirrors::MirrorAction;
 use ottla_base::phrases::{counted, time_span};
 use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged, words};
 
-const GOES_ON: &str = "The topics stay read-only until you rerun --failback. To abandon the failback and make \
-    them writable, use --stop --force";
+const GOES_ON: &str = "The topics stay read-only until you rerun --failback. To abandon the failback and make the \
+    topics writable, use --stop --force";
 
 impl MirrorInvocation<'_> {
     pub(super) async fn fail_back(&self, file: Option<&Path>, timeout: Duration) -> Result<(), String> {
@@ -53,8 +53,8 @@ impl MirrorInvocation<'_> {
         }
         let lacks = || {
             format!(
-                "This cluster has {} that never reached the source. Use --save FILE to save those records before the \
-                 failback removes them",
+                "This cluster has {} that never reached the source. Failing back removes the records at those \
+                 offsets. Rerun with --save FILE to keep a copy",
                 counted(offsets, "offset")
             )
         };

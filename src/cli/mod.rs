@@ -135,7 +135,7 @@ enum Command {
         /// The reference to print: apis, configuration or metrics.
         document: String,
     },
-    /// Print a text file as UTF-8 with LF line endings. Scripts use this command to read files that users have edited.
+    /// Print a text file as UTF-8 with LF line endings. Intended for scripts that read hand-edited files.
     #[command(hide = true)]
     Text {
         file: PathBuf,

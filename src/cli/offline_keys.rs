@@ -12,9 +12,8 @@ pub(super) type LoadConfig<'a> = &'a dyn Fn() -> Result<Config, String>;
 
 #[derive(Args)]
 pub(super) struct KeyRingArgs {
-    /// The file that holds a node's encryption keys; can be repeated for each node. Required for encrypted data that
-    /// does not include this file, such as a backup. Set the root key with --config or --override
-    /// ottla.encryption.root.key=file:PATH.
+    /// A node's encryption key file; can be repeated. Required if the file is not stored with the encrypted data, as in
+    /// a backup. You also need the root key: use --config or --override ottla.encryption.root.key=file:PATH.
     #[arg(long = "key-ring", value_name = "FILE")]
     rings: Vec<PathBuf>,
 }

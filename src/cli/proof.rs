@@ -18,10 +18,10 @@ use ottla_base::phrases::{counted, grouped, printable};
 use ottla_offline::{ErasureClaim, Proof};
 use ottla_tools::receipt::{Receipt, job_text};
 
-const NOTHING_FOUND: &str = "no batch of the topic was found, so nothing was checked. Specify the data directories or \
+const NOTHING_FOUND: &str = "no data was found for the topic, so nothing was checked. Specify the data directories or \
     backup of a broker that hosts the topic";
-const OLD_VERSIONS: &str = "the bucket keeps old versions of objects, which were not checked. They can still contain \
-    the erased records and the destroyed encryption keys. Delete the old versions, then rerun with \
+const OLD_VERSIONS: &str = "the bucket keeps old object versions, which this command cannot check. Those versions may \
+    still contain the erased records and their encryption keys. Delete the old versions, then rerun with \
     --ignore-object-versions";
 
 /// What `verify` was asked to prove.
@@ -124,7 +124,7 @@ impl ProofRequest<'_> {
             true if proofs().all(|it| it.opened == 0) => {
                 "proved: no batch is readable, because the encryption keys were destroyed"
             }
-            true => "proved: nothing that was checked contains an erased record",
+            true => "proved: nothing in the checked data contains an erased record",
         });
         code
     }
@@ -138,7 +138,7 @@ fn is_empty(proof: &Proof) -> bool {
 fn summary(proof: &Proof, place: &str, closed: &str) -> String {
     let (places, opened) = (counted(proof.places, place), grouped(proof.opened));
     if is_empty(proof) {
-        return format!("{places}; no batch of the topic was found");
+        return format!("{places} searched; no data was found for the topic");
     }
-    format!("{places}; batches read: {opened}; {closed} whose encryption key was destroyed: {}", grouped(proof.closed))
+    format!("{places} searched; batches read: {opened}; unreadable {closed} (key destroyed): {}", grouped(proof.closed))
 }

@@ -27,13 +27,13 @@ use ottla_offline::{RecoverRequest, Rescue, RescueKind};
 /// Exit codes: 0 success, 1 failed or not confirmed, 2 invalid command line or configuration.
 #[derive(Args)]
 pub(super) struct Recover {
-    /// Also remove the other brokers from the cluster, leaving this node as the only replica of its partitions. Use
-    /// this after restoring a backup.
+    /// Also remove all other brokers from the cluster. This node becomes the only replica of its partitions. Use this
+    /// flag after restoring a backup.
     #[arg(long)]
     alone: bool,
 
-    /// Prepare this node to rejoin the cluster after another node was recovered. This node's copy of the cluster
-    /// metadata is set aside, and its partitions are kept.
+    /// Prepare this node to rejoin the cluster after you ran `ottla recover` on another node. This node keeps its
+    /// partitions, but stops using its old copy of the cluster metadata.
     #[arg(long, conflicts_with = "alone")]
     rejoin: bool,
 

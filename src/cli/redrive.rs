@@ -44,8 +44,8 @@ pub(super) struct Redrive {
 
     /// Send only records that came from this topic; can be repeated.
     ///
-    /// This flag also skips a safety check for the topic. Normally, records are sent back only if everyone who can
-    /// write to the dead-letter topic also has access to the original topic.
+    /// By default, records are sent back only if everyone who can write to the dead-letter topic also has access to the
+    /// original topic. --from skips this check for the topic that you specify.
     #[arg(long, value_name = "TOPIC")]
     from: Vec<String>,
 

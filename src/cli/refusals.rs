@@ -77,7 +77,7 @@ impl RefusalsArgs {
             }
             if found.left_out > 0 {
                 print_error(&format!(
-                    "ottla: {} not shown: a broker reached its limit on the number of rejections that it tracks",
+                    "ottla: {} not shown: a broker's list of rejected requests is full",
                     counted(found.left_out, "more rejection")
                 ));
             }

@@ -46,13 +46,13 @@ pub(super) struct RestoreClusterArgs {
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<String>,
 
-    /// The number of the restore to join or start. Use this flag only when an error message asks for it, for example
-    /// after an unfinished restore. The message gives the valid numbers.
+    /// The restore attempt to join or start. Use this flag only if an error message asks for it, for example after an
+    /// unfinished restore. That message lists the valid numbers.
     #[arg(long, value_name = "NUMBER")]
     generation: Option<i64>,
 
-    /// Restore this topic without its records, for example because some of its objects are missing from the bucket; can
-    /// be repeated. The topic's remaining data in the bucket is deleted after the cluster starts.
+    /// Restore this topic as an empty topic; can be repeated. Use this flag if, for example, some of the topic's data
+    /// is missing from the bucket. The rest of its data is deleted from the bucket after the cluster starts.
     #[arg(long, value_name = "NAME")]
     skip_topic: Vec<String>,
 

@@ -27,8 +27,8 @@ use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 /// Exit codes: 0 success, 1 the restore failed or is incomplete, 2 invalid command line or configuration.
 #[derive(Args)]
 pub(super) struct RestoreTopic {
-    /// The backups to restore from. Together, they must contain every partition of the topic and a controller's
-    /// metadata.
+    /// The backups to restore from. Together, they must contain every partition of the topic. At least one must come
+    /// from a controller node.
     #[arg(required = true, value_name = "BACKUP")]
     backups: Vec<PathBuf>,
 

@@ -96,7 +96,7 @@ struct NewRoleArgs {
     #[arg(long)]
     extend: bool,
 
-    /// Do not ask for confirmation. The command asks only if allow.everyone.if.no.acl.found is set.
+    /// Do not ask for confirmation. Confirmation is needed only on clusters that set allow.everyone.if.no.acl.found.
     #[arg(long, short)]
     yes: bool,
 }
@@ -165,8 +165,9 @@ impl RolesArgs {
     /// Prints a role as it is now, and returns what was read.
     async fn print_changed(&self, client: &KafkaClient, name: &str) -> Result<ClusterAccess, String> {
         let access = ClusterAccess::read(client, None).await;
-        let access =
-            access.map_err(|why| format!("the change was made, but cannot be shown: {}", String::from(why)))?;
+        let access = access.map_err(|why| {
+            format!("the change succeeded, but the updated role could not be read: {}", String::from(why))
+        })?;
         let empty = RoleDescription { name: name.to_owned(), ..RoleDescription::default() };
         self.print_role(access.roles.get(name).unwrap_or(&empty));
         Ok(access)

@@ -67,7 +67,7 @@ struct Format {
     #[arg(long, short = 's', group = "quorum")]
     standalone: bool,
 
-    /// Format without initial voters, for a node that joins a quorum whose voters are set on other nodes.
+    /// Format this node without initial voters, so that it can join a quorum formed by other nodes.
     /// controller.quorum.voters should not be set.
     #[arg(long, short = 'N', group = "quorum")]
     no_initial_controllers: bool,

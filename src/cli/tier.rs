@@ -72,9 +72,9 @@ impl TierArgs {
             if progress.missing_ranges > 0 {
                 let ranges = counted(progress.missing_ranges, "range");
                 return Err(format!(
-                    "the manifest was rebuilt, but the bucket is missing {ranges} of offsets. For details, see the log \
-                     of the broker that maintains tiered storage. Restore the missing objects, or delete the records \
-                     up to and including the last missing offset"
+                    "the manifest was rebuilt, but the bucket is missing {ranges} of offsets. The broker that \
+                     maintains tiered storage logs the details.\nRestore the missing objects. Alternatively, delete \
+                     all records up to and including the last missing offset"
                 ));
             }
             print_line("The manifest was rebuilt. No offsets are missing.");

@@ -87,7 +87,9 @@ async fn finalize(client: &KafkaClient, status: &mut UpgradeStatus, is_dry_run: 
     let supported = NodeLevels { finalized: status.finalized_level, nodes }.check_nodes(level);
     supported.map_err(|why| format!("cannot finalize {OTTLA_VERSION} {level}: {why}"))?;
     upgrade::finalize(client, level, is_dry_run).await.map_err(|error| match error.code() {
-        ErrorCode::ClusterAuthorizationFailed => format!("finalizing requires Alter on the cluster: {error}"),
+        ErrorCode::ClusterAuthorizationFailed => {
+            format!("finalizing the upgrade requires Alter permission on the cluster: {error}")
+        }
         _ => error.into(),
     })?;
     if is_dry_run {

@@ -230,8 +230,8 @@ fn config(options: &DevOptions, decided: Vec<(&'static str, String)>) -> Result<
     let refused: Vec<&str> = given().filter(is_decided).map(String::as_str).collect();
     if !refused.is_empty() {
         return Err(format!(
-            "{}: `ottla dev` sets listeners, node IDs and directories itself. Remove these settings, and use --port, \
-             --free-ports or TMPDIR instead. If you need these settings, start a regular broker with `ottla`",
+            "{}: `ottla dev` sets listeners, node IDs and directories itself. Use --port or --free-ports to change \
+             the ports, and TMPDIR to change the directory. For full control, start a regular broker with `ottla`",
             refused.join(", ")
         ));
     }

@@ -116,7 +116,7 @@ fn without_facts(visit: &Visit) -> Markup {
         format!("ottla acls add --principal {} --operation describe --cluster", shell_word(&visit.caller.name()));
     let details = html! {
         p { "This page shows only the node list and any topics you have permission to describe. An administrator can \
-            grant access with:" }
+            grant the missing permission with:" }
         (command(&line))
     };
     banner(Tone::Plain, "Graphs, disks and quorum status require Describe permission on the cluster", details)

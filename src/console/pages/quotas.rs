@@ -177,8 +177,8 @@ fn new_form(visit: &Visit) -> ConsolePage {
     ConsolePage::new(MenuEntry::QUOTAS, "Add quota").summary(html! { (SUMMARY) }).body(html! {
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             h2 { "Applies to" }
-            p.muted { "Enter a user, a client ID, or both. Alternatively, enter an IP address. A default quota gives \
-                each user, client ID or IP address its own limit." }
+            p.muted { "Enter a user, a client ID, or both. For a connection quota, enter only an IP address. A \
+                default quota is not shared: it applies separately to each user, client ID or IP address." }
             div.row { @for (kind, label, default) in OWNERS {
                 div.field {
                     (field(visit, kind.name(), label).text())

@@ -61,7 +61,7 @@ async fn list(visit: Visit) -> PageOutcome {
         .summary(html! {
             (counted(count, "rejected request")) " since the brokers started "
             (time_span(now_ms - found.since_ms)) " ago"
-            @if found.left_out > 0 { ". The list is full and omits " (grouped(found.left_out)) " of them" }
+            @if found.left_out > 0 { ". The list is full, so it omits " (grouped(found.left_out)) " of them" }
         })
         .body(body)
         .live()

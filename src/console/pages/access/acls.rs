@@ -120,7 +120,8 @@ fn new_page(visit: &Visit) -> ConsolePage {
         div.row {
             (field(visit, "type", "Resource type").select(types))
             (field(visit, "pattern", "Pattern type").select([("LITERAL", "Literal"), ("PREFIXED", "Prefixed")]))
-            (field(visit, "name", "Resource name").hint("Use * for all. Leave empty for the cluster.").text())
+            (field(visit, "name", "Resource name").hint("Use * for all. Leave empty if the resource type is \
+                Cluster.").text())
         }
         fieldset.choices {
             legend { "Operations" }

@@ -136,8 +136,8 @@ fn form_page(page: ConsolePage, failure: Option<PageFailure>) -> PageOutcome {
 fn without_authorizer(entry: MenuEntry) -> PageOutcome {
     let advice = html! {
         p {
-            "All clients have full access. To use ACLs and roles, first list the principals of all nodes and of one \
-             administrator in "
+            "All clients have full access. To use ACLs and roles, first add an administrator and every node's \
+             principal to "
             code { "super.users" } ". Then add this setting on every node:"
         }
         (command("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"))

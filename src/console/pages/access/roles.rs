@@ -89,8 +89,8 @@ pub(super) async fn unassignment(visit: Visit) -> PageOutcome {
     }
     let effect = html! {
         strong { (name(member)) }
-        " will be removed from the role. The allow and deny rules below will stop applying on the member's next \
-         request."
+        " will be removed from the role. The allow and deny rules below will no longer apply to this member, starting \
+         with their next request."
     };
     confirmation(&visit, role, "Remove member", effect)
 }
@@ -111,7 +111,7 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
     let role = access.role(named(&visit)?)?;
     let effect = html! {
         "The role has " (counted(role.members.len(), "member"))
-        ". The allow and deny rules below will stop applying to members on their next request."
+        ". The allow and deny rules below will no longer apply to any member, starting with their next request."
     };
     confirmation(&visit, role, "Delete role", effect)
 }

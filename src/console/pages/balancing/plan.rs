@@ -28,8 +28,8 @@ pub(super) fn hindrances(report: &BalancingReport) -> Markup {
                 (banner(tone, &words::held(obstacle), html! { p { (name(&obstacle.text)) } }))
             }
             @if !report.pinned_topics.is_empty() {
-                (banner(Tone::Plain, "These topics were reassigned manually, so they are skipped until the next \
-                    run", html! {
+                (banner(Tone::Plain, "These topics were reassigned manually and will not be moved until you start a \
+                    new balancing run", html! {
                     p { (name(&report.pinned_topics.join(", "))) }
                 }))
             }

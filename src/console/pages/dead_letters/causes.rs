@@ -34,8 +34,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
             @if may_redrive {
                 div.row {
                     button.primary { "Preview redrive" }
-                    span.muted { "Select the errors to retry, or leave the selection empty to retry all. The preview \
-                        does not send any records." }
+                    span.muted { "Select the errors whose records you want to redrive. If you select none, all \
+                        records are included. The preview does not send any records." }
                 }
             }
         }

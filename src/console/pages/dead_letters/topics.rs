@@ -46,8 +46,8 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
                 p {
                     "This page lists the topics that share groups specify \
                      in " code { "errors.deadletterqueue.topic.name" }
-                    ". It also lists topics whose names contain dlq, dlt or dead-letter, as is common with Connect, \
-                     Streams and Spring."
+                    ". It also lists topics whose names contain dlq, dlt or dead-letter. Such names are common with \
+                     Kafka Connect, Kafka Streams and Spring."
                 }
             },
         ))
@@ -62,7 +62,8 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         .summary(html! { @if !rows.is_empty() { (counted(rows.len(), "topic")) ", " (filled) " with records" } })
         .body(html! {
             @if let Some(why) = failure {
-                (banner(Tone::Warn, "Dead-letter topics of share groups may be missing", html! { p { (name(&why)) } }))
+                (banner(Tone::Warn, "This list may omit dead-letter topics used by share groups",
+                    html! { p { (name(&why)) } }))
             }
             (table)
             (card("Open another topic", other))

@@ -57,7 +57,7 @@ fn figures(GroupOverview { lag, members, recent_rebalances, .. }: &GroupOverview
         div.stats {
             (stat("Lag", shown(lag.offsets.map(grouped)), html! { "offsets" @if !trend.is_empty() { ", " (trend) } }))
             (stat("Time lag", shown(lag.time_ms.map(time_span)), "age of the oldest unread record"))
-            @let limit = if lag.deletion_ms.is_some() { setting } else { "no upcoming deletion detected" };
+            @let limit = if lag.deletion_ms.is_some() { setting } else { "no expiry detected" };
             (stat("Unread records expire in", shown(lag.deletion_ms.map(time_span)), limit))
             (stat("Members", grouped(*members as u64), counted(*recent_rebalances, "rebalance") + " in the last hour"))
         }

@@ -71,7 +71,7 @@ fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
     match visit.text("to") {
         // A value beside these would be ignored, and the person may have meant it.
         "earliest" | "latest" if !value.is_empty() => {
-            Err(expected("an empty field when resetting to Earliest or Latest"))
+            Err(expected("an empty field, because Earliest and Latest do not take a value"))
         }
         "earliest" => Ok(ResetTarget::Earliest),
         "latest" => Ok(ResetTarget::Latest),

@@ -150,7 +150,8 @@ async fn topic_deletion_page(visit: &Visit, topic: &TopicDescription) -> Console
     let body = html! {
         (banner(Tone::Warn, "Deleting the topic removes all of its records and cannot be undone", html! {
             p { "The topic's settings and committed consumer group offsets are also deleted." }
-            @if is_written { p { "The topic is still receiving records. A producer may recreate it." } }
+            @if is_written { p { "Producers are still writing to this topic and may recreate it after you delete \
+                it." } }
         }))
         (missing_loads(loads.as_ref().map(|loads| &loads.silent[..])))
         div.stats {
