@@ -20,8 +20,8 @@ use ottla_tools::receipt::{Receipt, job_text};
 
 const NOTHING_FOUND: &str = "no data was found for the topic, so nothing was checked. Specify the data directories or \
     backup of a broker that hosts the topic";
-const OLD_VERSIONS: &str = "the bucket keeps old object versions, which this command cannot check. Those versions may \
-    still contain the erased records and their encryption keys. Delete the old versions, then rerun with \
+const OLD_VERSIONS: &str = "the bucket keeps old versions of objects, which this command cannot check. Those versions \
+    may still contain the erased records and their encryption keys. Delete the old versions, then rerun with \
     --ignore-object-versions";
 
 /// What `verify` was asked to prove.
