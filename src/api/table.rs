@@ -434,14 +434,17 @@ pub static APIS: &[Api] = &[
         streams_group_topology_description_update(StreamsGroupTopologyDescriptionUpdateRequest)
     )
     .requires(&[Read.on(Group)])
-    .gaps("topology description plugins are not supported: every request is rejected, as in Kafka without a plugin"),
+    .gaps(
+        "topology description plugins are not supported, so this API always returns an error, as Kafka does when no \
+         plugin is configured",
+    ),
     api!(64, "UnregisterBroker", 0..=0, Controller, unregister_controller(UnregisterBrokerRequest))
         .requires(&[Alter.on(Cluster)])
         .under(94, "UnregisterController")
         .on(Scope::Both)
         .gaps(
-            "only voters count as registered controllers: a request to unregister a voter fails, and a request for \
-             any other ID succeeds",
+            "only quorum voters are registered as controllers, and they cannot be unregistered. For any other ID, the \
+             request succeeds and has no effect",
         ),
 ];
 

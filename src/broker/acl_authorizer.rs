@@ -46,8 +46,8 @@ impl AclAuthorizer {
                 let Some(left_out) = self.limit.admit(self.env.now()) else { return };
                 if left_out > 0 {
                     tracing::info!(
-                        "{left_out} denials were not logged, because the log rate exceeded \
-                        ottla.authorizer.log.rate.max"
+                        "{left_out} denied requests were not logged, because the log rate exceeded \
+                         ottla.authorizer.log.rate.max"
                     );
                 }
                 tracing::info!("{}", line(requester, question, rule));

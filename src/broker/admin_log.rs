@@ -141,8 +141,7 @@ impl<T> Drop for AdminChange<T> {
                 drop(place);
             })),
             Err(_) => tracing::warn!(
-                "an administrative change may be missing from this log: too many admin clients timed out before their \
-                 changes completed"
+                "an administrative change may not be logged: too many timed-out admin requests are still in progress"
             ),
         }
     }

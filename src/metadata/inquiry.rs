@@ -74,7 +74,7 @@ impl QuorumInquiry {
         let request = DescribeQuorumRequest::default().with_topics(vec![topic]);
         match peer.call(VERSION, &request, timeout).await.map_err(|failed| failed.to_string()) {
             Ok(answer) if answer.error_code == ErrorCode::ClusterAuthorizationFailed.code() => {
-                let why = "this node is not authorized by the controller: add its principal to super.users";
+                let why = "this node is not authorized by the controller: add this node's principal to super.users";
                 Err(Unreached::Refused(format!("{}: {why}", peer.address())))
             }
             Ok(answer) => Ok(state(&answer)),

@@ -208,7 +208,7 @@ impl RuleSet {
                 true if !is_migration => "Migration rules can only be UPGRADE, DOWNGRADE, UPDOWN",
                 false if is_migration => "Domain and encoding rules can only be WRITE, READ, WRITEREAD",
                 _ if !rule.has_legal_actions() => {
-                    "A rule can have two actions in WRITEREAD or UPDOWN mode, and only one in other modes"
+                    "A rule can have only one action, or two if its mode is WRITEREAD or UPDOWN"
                 }
                 _ => continue,
             };

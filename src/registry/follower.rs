@@ -245,7 +245,7 @@ impl TopicFollower {
             if now.state.end > 0 {
                 tracing::warn!(
                     topic = self.topic,
-                    "the schema registry's topic was deleted or truncated: reloading it"
+                    "the schema registry's topic was deleted or truncated, reloading all schemas"
                 );
             }
             *now =

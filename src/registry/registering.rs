@@ -160,7 +160,7 @@ impl<'a> SubjectView<'a> {
         let Some(id) = imported.or_else(|| state.id_of(context, content)) else {
             return state
                 .next_id(context)
-                .ok_or_else(|| errors::not_permitted("The context has run out of schema IDs"));
+                .ok_or_else(|| errors::not_permitted("The schema context has run out of schema IDs"));
         };
         match state.with_id(context, id).next().is_none_or(|holder| holder.content.is_same(content)) {
             true => Ok(id),

@@ -200,8 +200,8 @@ impl SchemaWorker {
     }
 
     fn check_steps(&self) -> Result<(), WebError> {
-        let why = "this request has too many schema versions or records to process. The work limit per request is ten \
-            times ottla.registry.work.steps.max";
+        let why = "this request has too many schema versions or records to process. To allow more, raise \
+            ottla.registry.work.steps.max (a request may use ten times that value)";
         if self.steps / BUDGETS_MAX > self.steps_max { Err(errors::invalid_schema(why)) } else { Ok(()) }
     }
 }

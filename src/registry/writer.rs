@@ -261,7 +261,7 @@ impl WriteRounds {
         let has_groups = self.follower.image().topics.by_name(internal_topics::CONSUMER_OFFSETS).is_some();
         if has_groups && self.client.has_members(group).await? {
             let why = format!(
-                "Another schema registry owns {topic}: its group {group} has active members. Send writes to that \
+                "Another schema registry owns {topic} (group {group} has active members). Send writes to that \
                  registry, or shut it down"
             );
             return Ok(Some(errors::not_permitted(why)));

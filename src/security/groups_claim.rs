@@ -49,7 +49,7 @@ impl GroupsClaim {
         // Entra ID puts a link in the place of more than 200 groups.
         if self.0.first().is_some_and(|first| !claims["_claim_names"][first].is_null()) {
             return Err(format!(
-                "the token only links to its {path} claim (through _claim_names), and Ottla does not follow such links"
+                "the token's {path} claim is a distributed claim (_claim_names), which Ottla does not support"
             ));
         }
         let inner = |outer: &'_ Value| outer.is_object() || outer.is_null();

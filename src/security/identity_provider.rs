@@ -97,7 +97,8 @@ pub(super) fn token_rules(
     let validator = &settings.sasl_oauthbearer_jwt_validator_class.0;
     if validator.ends_with("ClientJwtValidator") {
         return Err(format!(
-            "sasl.oauthbearer.jwt.validator.class={validator} is for clients and does not verify signatures"
+            "sasl.oauthbearer.jwt.validator.class={validator} cannot be used on a broker: this client-side validator \
+             does not verify signatures"
         ));
     }
     let url = filled(&settings.sasl_oauthbearer_jwks_endpoint_url);
@@ -137,9 +138,9 @@ fn unsigned_token_rules(settings: &BrokerSettings, entry: &LoginEntry) -> Result
     let is_named = is_class(&settings.sasl_server_callback_handler_class, "UnsecuredValidatorCallbackHandler");
     if !is_named && !entry.options.keys().any(|option| option.starts_with("unsecured")) {
         return Err(format!(
-            "OAUTHBEARER would accept any unsigned token. For production, set sasl.server.callback.handler.class to \
-             org.apache.kafka.common.security.oauthbearer.{VALIDATOR}. To allow unsigned tokens for testing, add a \
-             JAAS option such as unsecuredLoginStringClaim_sub"
+            "OAUTHBEARER has no token validator and would accept any unsigned token. For production, set \
+             sasl.server.callback.handler.class to org.apache.kafka.common.security.oauthbearer.{VALIDATOR}. To allow \
+             unsigned tokens for testing, add a JAAS option such as unsecuredLoginStringClaim_sub"
         ));
     }
     let option = |name: &str, default: &'static str| {

@@ -210,7 +210,8 @@ impl SecuritySettings {
         for OutgoingSecurity { listener, tls, credentials, .. } in [&self.to_brokers, &self.to_controllers] {
             if let Some(Credentials::Missing(why)) = credentials.load().as_deref() {
                 warnings.push(format!(
-                    "{why}. As a result, this node cannot form a cluster with other nodes or write dead-letter records"
+                    "{why}. As a result, this node cannot form a cluster with other nodes, and share groups cannot \
+                     write to dead-letter topics"
                 ));
             }
             let own = self.listeners.get(listener).and_then(|listener| listener.tls.as_ref());
@@ -224,7 +225,7 @@ impl SecuritySettings {
         let super_users = self.authorizer.iter().flat_map(|authorizer| &authorizer.super_users);
         warnings.extend(super_users.filter(|name| crate::roles::is_collective(name)).map(|name| {
             format!(
-                "super.users lists {name}, but its members do not become super users. Add ACLs for {name}, or list \
+                "super.users lists {name}, but groups and roles cannot be super users. Add ACLs for {name}, or list \
                  each member in super.users"
             )
         }));

@@ -157,8 +157,8 @@ impl<'a> LoginReader<'a> {
                 return Ok(match identity_provider::token_source(settings, entry, self.around)? {
                     Some(source) => Credentials::Token(Arc::new(source)),
                     None => Credentials::Missing(
-                        "cannot obtain a token: set sasl.oauthbearer.token.endpoint.url. For testing, you can set \
-                         unsecuredLoginStringClaim_sub in the JAAS configuration instead"
+                        "cannot obtain an OAuth token: set sasl.oauthbearer.token.endpoint.url. For testing, you can \
+                         set unsecuredLoginStringClaim_sub in the JAAS configuration instead"
                             .into(),
                     ),
                 });

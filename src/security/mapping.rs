@@ -80,7 +80,8 @@ fn rule(text: &str) -> Result<(MappingRule, &str), String> {
         _ => return Err("only L (lowercase) or U (uppercase) may follow the rule's last slash".into()),
     };
     let pattern = JavaPattern::new(pattern).map_err(|why| format!("invalid pattern: {why}"))?;
-    let replacement = replacement(written, &pattern).ok_or("a `$` in the replacement refers to an unknown group")?;
+    let replacement =
+        replacement(written, &pattern).ok_or("a `$` in the replacement refers to an unknown capture group")?;
     Ok((MappingRule::Pattern { pattern: Box::new(pattern), replacement, letters }, left))
 }
 

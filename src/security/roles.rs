@@ -99,8 +99,8 @@ pub fn check_acl(Acl { pattern, rule }: &Acl) -> Result<(), String> {
                 RoleMembership::new(role, &pattern.name)?;
             }
             Err(format!(
-                "ACLs for {} define role membership, so they must have permission Allow, operation All, host *, \
-                 resource type User and pattern type Literal",
+                "ACLs for {} define role membership. They must have permission Allow, operation All, host *, resource \
+                 type User and pattern type Literal",
                 rule.principal
             ))
         }

@@ -304,7 +304,9 @@ impl ScramClient {
         let (nonce, salt) = (field("r=")?, BASE64.decode(field("s=")?).map_err(|_| malformed())?);
         let iterations: i32 = field("i=")?.parse().map_err(|_| malformed())?;
         if !nonce.starts_with(&self.nonce) || nonce.len() == self.nonce.len() {
-            return Err("the server's SCRAM nonce must start with the client's nonce and be longer".into());
+            return Err(
+                "the server's SCRAM nonce must consist of the client's nonce followed by additional characters".into(),
+            );
         }
         if !(ITERATIONS_MIN..=1_000_000).contains(&iterations) {
             return Err(format!("the server's SCRAM iteration count {iterations} is out of range"));

@@ -115,8 +115,8 @@ impl Trust {
             let found = match anchor.may_issue {
                 true => validated(shown, &anchor.certificate).unwrap_or(Err(CertificateError::BadEncoding)),
                 false => Err(refused(
-                    "the issuer is in the truststore, but is not a CA: its certificate needs CA:TRUE \
-                    and the keyCertSign key usage",
+                    "the issuer's certificate in the truststore is not a CA certificate: it needs CA:TRUE and the \
+                     keyCertSign key usage",
                 )),
             };
             match found.and_then(|path| self.check_issued(&path[..path.len() - 1], role, now_ms).map(|()| path)) {

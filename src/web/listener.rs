@@ -129,8 +129,8 @@ impl WebListener {
         let (env, config, logins) = (&services.env, services.config.load_full(), WebLogins::new(services)?);
         match at.is_encrypted {
             Some(true) if logins.tls().is_none() => {
-                return Err("https uses a Kafka listener's TLS settings, but no such listener has TLS enabled (see \
-                     ottla.http.login.listeners)"
+                return Err("https requires a Kafka listener with TLS enabled, because it reuses that listener's TLS \
+                    settings (see ottla.http.login.listeners)"
                     .into());
             }
             Some(false) if !logins.allows_plain() => {
@@ -197,11 +197,9 @@ impl WebClient {
         let connection = Arc::clone(&self.connection);
         let mut stream: Box<dyn Duplex> = Box::new(WatchedStream { first: Some(first), stream, connection });
         if first == HANDSHAKE {
-            let tls = self
-                .listener
-                .logins
-                .tls()
-                .ok_or("the client uses HTTPS, which is available only if a Kafka listener has TLS enabled")?;
+            let tls = self.listener.logins.tls().ok_or(
+                "the client uses HTTPS, but HTTPS is disabled because no Kafka listener provides TLS settings",
+            )?;
             let refused = |why: &String| tracing::info!(peer = %self.peer, "HTTP connection closed: {why}");
             (stream, self.channel.certified) = tls.accept_any_client(stream).await.inspect_err(refused)?;
             self.channel.is_encrypted = true;

@@ -121,8 +121,9 @@ impl HttpMemory {
 
     fn exhausted(&self) -> WebError {
         let size = byte_size(self.pool().size() as u64);
-        let why =
-            format!("Not enough memory is available for your request. This node shares {size} among all HTTP clients");
+        let why = format!(
+            "Not enough memory is available for your request. All HTTP clients of this node share a limit of {size}"
+        );
         WebError::new(42901, format!("{why}. Try again later or increase ottla.memory.bytes"))
     }
 }

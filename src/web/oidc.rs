@@ -98,7 +98,9 @@ impl OidcProvider {
         let keys = rules.and_then(|rules| rules.keys.as_ref());
         let keys = keys.ok_or(format!("{KEY} requires a Kafka listener that validates signed tokens (OAUTHBEARER)"))?;
         let issuer = rules.and_then(|rules| rules.issuer.clone()).filter(|issuer| is_url(issuer));
-        let issuer = issuer.ok_or(format!("{KEY} requires the provider's URL in sasl.oauthbearer.expected.issuer"))?;
+        let issuer = issuer.ok_or(format!(
+            "{KEY} requires sasl.oauthbearer.expected.issuer to be set to the identity provider's URL"
+        ))?;
         // A person is waiting, and a code counts once.
         let access = keys.access.clone().retrying(0, 0);
         Ok(OidcProvider { env: env.clone(), client, issuer, access, endpoints: Mutex::default() })

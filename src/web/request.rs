@@ -239,7 +239,10 @@ pub(crate) fn check_address(head: &Parts) -> Result<(), WebError> {
     let address = head.uri.path_and_query().map_or("", |address| address.as_str());
     match address.matches(['/', '&']).count() {
         ..=ADDRESS_PARTS_MAX => Ok(()),
-        _ => Err(WebError::new(414, format!("The URL has more than {ADDRESS_PARTS_MAX} segments and parameters"))),
+        _ => Err(WebError::new(
+            414,
+            format!("The URL has more than {ADDRESS_PARTS_MAX} path segments and query parameters"),
+        )),
     }
 }
 

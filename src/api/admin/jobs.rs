@@ -35,7 +35,7 @@ pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> 
     }
     let hashes: Option<Vec<u128>> = hashes.iter().map(|hash| from_hex(hash)).collect();
     let (salt, hashes) =
-        from_hex(&salt).zip(hashes).ok_or_else(|| invalid("the job's salt or one of its key hashes is malformed"))?;
+        from_hex(&salt).zip(hashes).ok_or_else(|| invalid("malformed salt or record key hash in the request"))?;
     if hashes.is_empty() == erases || hashes.len() > JOB_KEYS_MAX {
         return Err(invalid(format!(
             "an erasure job requires 1 to {JOB_KEYS_MAX} record keys; other job types do not accept record keys"
@@ -75,7 +75,7 @@ fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option
     }
     if matches!(action, JobAction::Erase | JobAction::EraseAndRetire) && name == JOB_ARCHIVE_TOPIC {
         return Err(invalid(format!(
-            "cannot erase keys from {name}: Ottla needs the completed jobs in this topic to restore data safely"
+            "cannot erase keys from {name}: this internal topic records completed jobs and is needed for safe restores"
         )));
     }
     if action != JobAction::Erase && !is_encrypted(services, &image, name) {
@@ -121,8 +121,7 @@ pub(super) async fn list(ctx: &Context, asked: JobsInquiry) -> Result<JobList, A
     let all = JobPageInquiry { with_hashes: true, ..JobPageInquiry::default() };
     let JobPage { cluster_id, orders: jobs, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
     if next.is_some() && asked.id.is_none() {
-        let why = "too many jobs for one response. To list them all, use an `ottla` CLI of the same version as the \
-            broker";
+        let why = "the job list is too large for this version of the `ottla` CLI. Use the same version as the broker";
         return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
     }
     Ok(JobList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders: jobs })

@@ -18,7 +18,7 @@ pub(super) async fn command(ctx: &Context, command: MirrorCommand) -> Result<Vec
         MirrorAction::Alter(_) => "altered".to_owned(),
         MirrorAction::Delete => "deleted".to_owned(),
         MirrorAction::DropDiverged(topics) => {
-            format!("was instructed to drop diverged records from {} topics", topics.len())
+            format!("received a command to delete diverged records from {} topics", topics.len())
         }
         other => format!("received command {other:?}"),
     };

@@ -59,7 +59,7 @@ pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<Rebuild
         let start = ctx.administer(move |services, log| async move {
             let standing = TierStanding::Rebuilding(standing.awaits_manifest());
             change_manifest(&services.metadata, ManifestChange::Standing { before, after, standing }).await?;
-            log.note(format_args!("tier manifest rebuild started"));
+            log.note(format_args!("started rebuilding the tiered storage manifest"));
             Ok::<_, ApiError>(())
         });
         start.await?;
@@ -77,12 +77,12 @@ fn check_rebuild_fits(image: &ClusterImage, memory_bytes: usize) -> Result<(), A
 
 fn rebuild_obstacle(runs: u64, memory_bytes: u64) -> Option<String> {
     let (needed, listed) =
-        (2 * REBUILT_RUN_BYTES * runs, format!("the tiered storage indexes list {} offset ranges", grouped(runs)));
+        (2 * REBUILT_RUN_BYTES * runs, format!("tiered storage holds {} offset ranges", grouped(runs)));
     if runs > REBUILT_RUNS_MAX {
         let most = grouped(REBUILT_RUNS_MAX);
         return Some(format!(
-            "{listed}, but a manifest rebuild supports at most {most}. Restore the damaged objects in the bucket, or \
-             delete old records"
+            "{listed}, but the manifest can only be rebuilt for up to {most}. Delete old records to get below the \
+             limit, or restore the damaged objects in the bucket"
         ));
     }
     (needed > memory_bytes).then(|| {

@@ -102,8 +102,8 @@ fn too_few_replicas(topic: &Topic, partition: &Partition, sent: SentBatch, _: &A
             format!("Only {in_sync} of {all} replicas of {name} are in sync, but min.insync.replicas is {wanted}")
         }
         _ => format!(
-            "The broker temporarily rejected a batch for {name}. Possible causes: too few replicas were in sync, the \
-             transaction coordinator was not ready, or the schema registry was not ready"
+            "The broker temporarily rejected a batch for {name}. Possible causes: too few in-sync replicas, or an \
+             unavailable transaction coordinator or schema registry"
         ),
     };
     let remedy = RefusalRemedy { purpose: "To see which nodes are down".into(), commands: vec!["ottla status".into()] };

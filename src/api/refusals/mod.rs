@@ -94,8 +94,8 @@ impl Services {
         let explain = || match user {
             Some(user) if is_mismatch => format!("Authentication failed for user {user}: wrong password"),
             None if is_mismatch => {
-                "Authentication failed: the user or token does not exist for this SASL mechanism, or the token's \
-                 password is wrong"
+                "Authentication failed: the user or token does not exist for this SASL mechanism. For a delegation \
+                 token, the password may also be wrong"
                     .into()
             }
             Some(user) => format!("Authentication failed for user {user}: {why}"),

@@ -121,8 +121,8 @@ impl DeadLetterWriter {
         tracing::warn!(
             share_partition = %hosted.key,
             topic = to.name,
-            "dead-letter records omit the key and value, because the source topic is encrypted and the dead-letter \
-             topic is not. To include them, set ottla.encrypt=true on the dead-letter topic"
+            "dead-letter records omit the key and value: the source topic is encrypted, but the dead-letter topic is \
+             not. To include the key and value, set ottla.encrypt=true on the dead-letter topic"
         );
         false
     }

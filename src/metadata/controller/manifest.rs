@@ -94,7 +94,7 @@ impl ControllerRequest for ManifestChange {
                 change_standing(image, after, standing)
             }
             ManifestChange::Standing { .. } => {
-                return Err(refused("another broker changed the bucket's owner concurrently"));
+                return Err(refused("another broker just updated the bucket's ownership record"));
             }
             ManifestChange::Adopt(bytes) => adopted(image, &bytes).map_err(refused)?,
         };
@@ -146,9 +146,7 @@ fn new_epochs(image: &ClusterImage) -> Vec<MetadataRecord> {
 
 fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, String> {
     if TierStanding::of(image) == TierStanding::Owner {
-        return Err(
-            "cannot load tiered storage metadata from the bucket: this cluster is already the bucket's owner".into()
-        );
+        return Err("cannot import tiered storage metadata from a bucket that this cluster already owns".into());
     }
     let records = FieldReader::new(bytes).list(RECORD_BYTES_MIN, ClusterRecord::decode).map_err(|it| it.to_string())?;
     let is_allowed = |record: &ClusterRecord| match record.base() {

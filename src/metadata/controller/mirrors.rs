@@ -233,8 +233,8 @@ impl MirrorRound<'_> {
             if let Err(why) = (ChangeJobs { request, now_ms }).decide(self.round) {
                 tracing::error!(
                     topic = source.name, order = order.id, %why,
-                    "cannot repeat an earlier erasure on the newly mirrored topic, so erased records may reappear; run \
-                     the erasure again"
+                    "erased records may reappear: an earlier erasure job could not be applied to the newly mirrored \
+                     topic. Run the erasure again"
                 );
             }
         }
@@ -244,7 +244,7 @@ impl MirrorRound<'_> {
         if let [(first, _), others @ ..] = &self.closed(None)[..] {
             let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
             return Err(invalid(format!(
-                "the mirror is still copying {first}{more}: run --stop or --stop --force first"
+                "the mirror is still copying {first}{more}. Stop mirroring first with --stop or --stop --force"
             )));
         }
         let image = self.round.image();

@@ -177,7 +177,9 @@ pub fn check_assignment(image: &ClusterImage, replicas: &[BrokerId], factor: Opt
 /// Refuses new replicas that a client chose on brokers that are being emptied.
 pub fn check_not_draining(image: &ClusterImage, replicas: &[BrokerId]) -> Result<(), ApiError> {
     let Some(id) = draining(image).into_iter().find(|id| replicas.contains(id)) else { return Ok(()) };
-    Err(bad_assignment(format!("The manual partition assignment includes broker {id}, but it is in {DRAIN_BROKERS}.")))
+    Err(bad_assignment(format!(
+        "The manual partition assignment includes broker {id}, but that broker is listed in {DRAIN_BROKERS}."
+    )))
 }
 
 /// The refusal of replicas that a client chose.

@@ -154,8 +154,7 @@ impl Controller {
             Proposed::Unknown(reason) => {
                 tracing::warn!(
                     reason,
-                    "could not confirm that a metadata change was committed, so the affected requests fail with a \
-                     timeout"
+                    "could not confirm that a metadata change was committed, returning a timeout error to the client"
                 );
                 Err(ApiError::new(ErrorCode::RequestTimedOut, "The request timed out."))
             }

@@ -140,7 +140,9 @@ impl ControllerRequest for ChangeTier {
                 dead.map(|id| TierRecord::RemovePack { id }).chain(keys).collect()
             }
             TierChange::Owner { before, after } if image.tier.owner == before => claim(image, after),
-            TierChange::Owner { .. } => return Err(refused("another broker changed the bucket's owner concurrently")),
+            TierChange::Owner { .. } => {
+                return Err(refused("another broker just updated the bucket's ownership record"));
+            }
         };
         decide(round, |_| Some(records));
         Ok(Vec::new())
@@ -182,7 +184,7 @@ fn begin(image: &ClusterImage, pack: PackId, job: u32, keys: Vec<(u64, TierKey)>
     // Its keys may be wrapped by the old root key.
     let is_missed = |state: &JobState| state.tier.is_some() || state.order.kind == JobKind::RotateRoot;
     if job > image.orders.latest() || image.orders.after(job).any(is_missed) {
-        return Err(refused("a new erasure or key rotation job has started"));
+        return Err(refused("the upload is out of date: an erasure or key rotation job started after it was prepared"));
     }
     let new = keys.into_iter().filter(|(id, _)| image.tier.key(*id).is_none());
     let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order: job, topics: 0, bytes: 0 };

@@ -56,8 +56,9 @@ pub(super) fn check_turning_off(
          `remote.storage.enable=false,remote.log.delete.on.disable=true`. To keep all records on the brokers instead, \
          first set `ottla.tier.fetch.back=true`."
     } else if has_runs() {
-        "The topic still has records in tiered storage. Keep `remote.storage.enable=true,ottla.tier.fetch.back=true` \
-         until `ottla status` shows that none remain, then try again."
+        "The topic still has records in tiered storage. To copy them back to the brokers, keep \
+         `remote.storage.enable=true,ottla.tier.fetch.back=true` set. Try again when `ottla status` shows that none \
+         remain."
     } else {
         return Ok(());
     };

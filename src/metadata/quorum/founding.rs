@@ -85,8 +85,8 @@ impl RaftNode {
         directory: KafkaUuid,
     ) {
         let advice = format!(
-            "confirm the new one with ottla.confirmed.directory.id. In a container, set \
-             KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory} (or the value \"any\" if the container has no volume)"
+            "confirm the new directory with ottla.confirmed.directory.id. In a container, set \
+             KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory}. If the container has no volume, use the value \"any\""
         );
         let is_unknown = async || self.is_unknown_to(others, &advice, Some(self.env.now() + ABSENT_TIMEOUT)).await;
         match self.await_founding(&Vec::from_iter(others.values().cloned())).await {
@@ -255,17 +255,17 @@ impl RaftNode {
                 match self.sender.call(&peer, Some(other), &PeerRequest::KnowsSender, ASK_TIMEOUT).await {
                     Ok(PeerResponse::KnowsSender(true)) => {
                         self.stop_with_error(format!(
-                            "controller {node} has heard of this controller before, but the local metadata directory \
-                             is empty. This node no longer knows how it voted, so it could vote twice in one election. \
-                             To rejoin the quorum after losing the directory, {advice}"
+                            "this node's metadata directory is empty, but controller {node} has heard of this \
+                             controller before. Without a record of its past votes, this node could vote twice in one \
+                             election. If the old directory is lost, {advice}"
                         ));
                         return false;
                     }
                     Ok(PeerResponse::KnowsSender(false)) => drop(waiting.remove(&node)),
                     Ok(_) => tracing::warn!(controller = %node, "unexpected response from controller, retrying"),
                     Err(why) if !has_said => {
-                        tracing::info!(controller = %node, why, "waiting for all controllers to confirm that this node \
-                            is new, because its metadata directory was formatted automatically");
+                        tracing::info!(controller = %node, why, "this node's metadata directory was formatted \
+                            automatically, waiting for all controllers to confirm that this node is new");
                     }
                     Err(_) => {}
                 }

@@ -174,8 +174,8 @@ impl HistoryGuard {
                 node = meeting.other.node,
                 %theirs,
                 own = %meeting.own,
-                "another node has a different metadata history (the two metadata logs have diverged), so its messages \
-                 are rejected"
+                "another node has a different metadata history: its metadata log has diverged from this node's. \
+                 Rejecting that node's messages"
             );
         }
     }
@@ -185,10 +185,9 @@ impl HistoryGuard {
         let mut lost = self.lost_voters.lock();
         if lost.insert(node) && lost.len() * 2 >= voters {
             let why = format!(
-                "controllers {lost:?} have a different metadata history: their metadata has diverged from this node's. \
-                 The remaining controllers are too few for a quorum. To keep this node's metadata, stop the other \
-                 controllers and run `ottla recover` on a controller that shares it. To discard this node's metadata, \
-                 {REJOIN}"
+                "no quorum is possible, because controllers {lost:?} have a different metadata history (their logs \
+                 have diverged from this node's). To keep this node's metadata, stop the other controllers and run \
+                 `ottla recover` on a controller with the same metadata. To discard this node's metadata, {REJOIN}"
             );
             let (env, lost, end_reason) = (self.env.clone(), self.lost_voters.clone(), self.end_reason.clone());
             self.env.spawn(async move {
@@ -213,13 +212,13 @@ impl HistoryGuard {
 fn explain(exclusion: Exclusion, node: i32) -> String {
     match exclusion {
         Exclusion::Superseded => format!(
-            "controller {node} has a different metadata history: `ottla recover` replaced the quorum in which this \
-             node was a voter. To join the new quorum, {REJOIN}"
+            "controller {node} has a different metadata history: `ottla recover` has replaced this node's quorum with \
+             a new one. To join the new quorum, {REJOIN}"
         ),
         Exclusion::FoundedInError => format!(
-            "controller {node} has a different metadata history: it has the older metadata. While that controller was \
-             unavailable, this node and others started over with empty metadata. To keep the newer metadata, run \
-             `ottla recover` on this node. To return to the older metadata, {REJOIN}"
+            "controller {node} has a different metadata history. While it was unavailable, this node and others \
+             bootstrapped a new, empty cluster. To keep the new cluster, run `ottla recover` on this node. To return \
+             to the original cluster, {REJOIN}"
         ),
     }
 }

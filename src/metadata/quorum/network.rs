@@ -114,7 +114,7 @@ impl Sender {
             && !sabotage::on(sabotage::HistoryUnchecked)
             && !self.guard.admits(provenance, true).await
         {
-            return Err(CallFailed::Other(format!("{}: has a different metadata history", peer.address())));
+            return Err(CallFailed::Other(format!("{}: the node has a different metadata history", peer.address())));
         }
         Ok(answer)
     }

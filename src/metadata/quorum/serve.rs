@@ -62,7 +62,7 @@ impl RaftNode {
             }
             PeerRequest::Provenance => Ok(self.provenance()),
             PeerRequest::Pull(_) | PeerRequest::PullInPieces(_) if from == self.sender.me => {
-                Err("the request came from this node".into())
+                Err("this node received its own request".into())
             }
             PeerRequest::Pull(pull) => Ok(PeerResponse::Pull(self.pulled(from, pull, false).await)),
             PeerRequest::PullInPieces(pull) => Ok(PeerResponse::Pull(self.pulled(from, pull, true).await)),

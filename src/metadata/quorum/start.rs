@@ -217,9 +217,8 @@ impl RaftNode {
         let was = self.voters().contains_key(&VoterId { directory: 0, ..self.sender.me });
         if was && self.image().features.level(KRAFT_VERSION) < 1 {
             tracing::warn!(
-                "controller.quorum.voters is not set, but the quorum is static, so this controller will not vote. \
-                 Restore the setting, or make the quorum dynamic by raising kraft.version to 1 with `kafka-features \
-                 upgrade`"
+                "controller.quorum.voters is not set, but the quorum is static. This controller will not vote. Restore \
+                 the setting, or switch to a dynamic quorum with `kafka-features upgrade` (kraft.version=1)"
             );
         }
         was

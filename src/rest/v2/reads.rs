@@ -53,7 +53,10 @@ struct RecordsBody {
 
 pub(super) async fn read(call: V2Call) -> V2Answer {
     if call.request.method == Method::HEAD {
-        return Err(WebError::new(405, "HTTP 405 Method Not Allowed: fetching advances the consumer's position"));
+        return Err(WebError::new(
+            405,
+            "HTTP 405 Method Not Allowed: HEAD is not supported, because fetching advances the consumer's position",
+        ));
     }
     let (instance, query) = (instance_of(&call)?, &call.request.query);
     let habits = instance.habits;
@@ -85,7 +88,7 @@ fn content_type(call: &V2Call, format: EmbeddedFormat) -> Result<&'static str, W
             offered.extend(others.map(EmbeddedFormat::media_type));
         }
     }
-    let why = || format!("This consumer instance uses format {}: Accept must be {}", format.name(), offered[0]);
+    let why = || format!("This consumer instance uses format {}, so Accept must be {}", format.name(), offered[0]);
     call.request.accepted(&offered).map_err(|_| WebError::new(40601, why()))
 }
 

@@ -305,7 +305,7 @@ fn read_batch(body: Json) -> Result<(Vec<String>, Vec<RecordInput>), WebError> {
         match entry.take("id") {
             Some(Json::String(id)) if (1..=80).contains(&id.len()) && id.bytes().all(is_legal) => ids.push(id),
             _ => {
-                let why = entry.invalid("id", "must have 1 to 80 letters, digits, '-' and '_'").message;
+                let why = entry.invalid("id", "must be 1 to 80 characters (letters, digits, '-' or '_')").message;
                 return Err(WebError::new(42208, format!("Batch entry identifier is not a valid string. {why}")));
             }
         }

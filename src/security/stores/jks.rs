@@ -88,7 +88,9 @@ pub fn entries(bytes: &[u8], password: Option<&Secret>) -> Result<Vec<JksEntry>,
                 JksEntry::Key { protected, chain }
             }
             2 => JksEntry::Trusted(fields.certificate(version)?),
-            3 => return Err("the store has secret key entries, which Ottla cannot read. Remove those entries".into()),
+            3 => {
+                return Err("the keystore has secret key entries, which Ottla cannot read. Remove those entries".into());
+            }
             _ => return Err("unknown keystore entry type".into()),
         });
     }

@@ -30,7 +30,7 @@ pub fn entries(bytes: &[u8], password: &Secret) -> Result<Pkcs12Entries, String>
         Err(Error::MacError(_)) => Err("keystore was tampered with, or password was incorrect".into()),
         Err(_) => {
             let store = Pkcs12::from_der(bytes).map_err(|_| "unknown format: expected PEM, PKCS12, JKS or JCEKS")?;
-            by_openssl(&store, password).map_err(|_| "cannot read the store: wrong password?".into())
+            by_openssl(&store, password).map_err(|_| "cannot read the PKCS12 file: wrong password?".into())
         }
     }
 }

@@ -120,8 +120,8 @@ fn obstacle(
         Hindrance::Capability(id, capability) => ("capability", explain_missing(image, id, capability)),
         Hindrance::Racks => (
             "racks",
-            "Moving the replicas would spread them over fewer racks, or less evenly across racks. Add a broker to the \
-             same rack or to a new rack. Alternatively, reassign the partitions manually."
+            "Moving the replicas would leave them on fewer racks or unbalance the racks. Add a broker to the same rack \
+             or to a new rack. Alternatively, reassign the partitions manually."
                 .to_owned(),
         ),
         Hindrance::Room => (
@@ -133,8 +133,8 @@ fn obstacle(
         ),
         Hindrance::Offline => (
             "offline",
-            "There is no leader to copy from. Start a broker that has the records. If you can accept data loss, run an \
-             unclean leader election instead."
+            "The partitions have no leader to copy from. Start a broker that has their records. If you can accept data \
+             loss, run an unclean leader election instead."
                 .to_owned(),
         ),
         Hindrance::Reassigning => ("reassigning", "A manual reassignment must complete first.".to_owned()),

@@ -109,8 +109,8 @@ impl BalancerSight {
         if BalancerNote::Paused.of(image).is_some() {
             let minutes = CANCEL_PAUSE.as_secs() / 60;
             return Some(format!(
-                "a user cancelled a reassignment; balancing resumes after {minutes} minutes or when a rebalance is \
-                 requested"
+                "a user cancelled a reassignment, which pauses balancing for {minutes} minutes; request a rebalance to \
+                 resume now"
             ));
         }
         let restart = self.presences.restart(image, goals, &self.stalled(policy, now));
@@ -124,6 +124,6 @@ impl BalancerSight {
             goals.balance && !is_requested && steady < SETTLING && !sabotage::on(sabotage::MovedDuringRestart);
         restart
             .or_else(|| silent.map(|id| format!("broker {id} has not reported its disk usage yet")))
-            .or_else(|| settles.then(|| "a broker just joined or left; waiting in case more brokers do".to_owned()))
+            .or_else(|| settles.then(|| "a broker just joined or left; waiting for the cluster to settle".to_owned()))
     }
 }
