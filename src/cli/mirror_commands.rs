@@ -24,8 +24,8 @@ use ottla_tools::mirrors::{self, MirrorStop, MirrorTopicChoice, words};
 const GOES_ON: &str = "The cutover continues in the background. Rerun this command to keep waiting. To cancel the \
     cutover, use --resume instead of --stop.";
 const NO_TOPICS: &str = "The mirror has no topics, so nothing was copied. Run --start or --failback first";
-const IS_FINAL: &str = "These topics have been cut over, so their mirroring has stopped permanently. To mirror a \
-    topic again, first delete the topic from this cluster";
+const IS_FINAL: &str = "Mirroring of these topics ended with a cutover, which cannot be undone. To mirror a topic \
+    again, first delete the topic from this cluster";
 
 /// One command to one mirror.
 pub(super) struct MirrorInvocation<'a> {
