@@ -24,7 +24,7 @@ impl fmt::Display for KeyError {
             KeyError::Unknown(id) => write!(f, "it is encrypted with key {id:016x}, which is not in the key ring"),
             KeyError::OtherRoot { needed, given } => write!(
                 f,
-                "it requires the root key with fingerprint {needed}, but ottla.encryption.root.key provides {}",
+                "decryption requires the root key with fingerprint {needed}, but ottla.encryption.root.key provides {}",
                 given.join(", ")
             ),
             KeyError::Changed => f.write_str("the data was modified after it was encrypted"),

@@ -105,8 +105,8 @@ impl KeySettings {
                 ),
             };
             return Err(KeyError::Unusable(format!(
-                "{} is encrypted and requires key ring {id} with serial {serial} or higher, but {} {found}. Set \
-                 ottla.encryption.key.ring to the key ring of the node that wrote the directory",
+                "{} is encrypted with key ring {id} (serial {serial} or higher), but {} {found}. Set \
+                 ottla.encryption.key.ring to the key ring of the node that wrote this directory",
                 directory.display(),
                 path.display()
             )));
@@ -131,8 +131,8 @@ fn notes_of(directories: &[PathBuf]) -> Result<Vec<(&Path, RingNote)>, KeyError>
 
 fn no_root(directory: &Path, RingNote { ring, root, .. }: &RingNote) -> KeyError {
     KeyError::Unusable(format!(
-        "{} is encrypted, but ottla.encryption.root.key is not set. It requires key ring {ring} and its root key (last \
-         known fingerprint: {root})",
+        "{} is encrypted, but ottla.encryption.root.key is not set. Set it to the root key for key ring {ring} (last \
+         known key fingerprint: {root})",
         directory.display()
     ))
 }

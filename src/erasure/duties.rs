@@ -177,7 +177,7 @@ impl Duties {
         let Some(job) = self.given_up else { return };
         let work = JobWork { is_given_up: true, ..JobWork::default() };
         if let Err(error) = self.metadata.report_order_of_tier(job, work).await {
-            tracing::debug!(order = job, ?error, "cannot report a job to the controller, retrying");
+            tracing::debug!(order = job, ?error, "cannot report job progress to the controller, retrying");
         }
     }
 
@@ -191,7 +191,7 @@ impl Duties {
         }
         while let Some((&job, work)) = self.done.first_key_value() {
             if let Err(error) = self.metadata.report_order(job, work.clone()).await {
-                tracing::debug!(order = job, ?error, "cannot report a job to the controller, retrying");
+                tracing::debug!(order = job, ?error, "cannot report job progress to the controller, retrying");
                 return;
             }
             if work.places > 0 || !work.root.is_empty() {

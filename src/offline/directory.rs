@@ -97,8 +97,8 @@ impl Names {
         Some(match self.0.topics.was_deleted(id.topic) {
             true => "the topic was deleted, so this log will be removed at the next startup",
             false => {
-                "the topic is not in the cluster metadata. The broker keeps this log and will serve it if the topic \
-                 reappears"
+                "the topic is not in the cluster metadata. The broker keeps this log in case the topic reappears in \
+                 the metadata"
             }
         })
     }

@@ -110,7 +110,7 @@ impl LogCheck<'_> {
                     log.chunks.push(chunk);
                 }
                 (None, Some(_)) => {}
-                _ => broken.push(format!("the chunk (log segment) index entry {:?} is malformed", row.key)),
+                _ => broken.push(format!("the index entry {:?} for a log segment is malformed", row.key)),
             }
             true
         })?;
@@ -138,7 +138,7 @@ impl LogCheck<'_> {
         if let (Some(next), Some((last, _))) = (next, logs.last_key_value())
             && *last >= next
         {
-            broken.push(format!("log {last} exists, but the index lists all log numbers from {next} onward as unused"));
+            broken.push(format!("the index gives {next} as the next unused log number, but log {last} already exists"));
         }
         for what in broken {
             self.damage(what);
@@ -150,13 +150,13 @@ impl LogCheck<'_> {
     fn other_rows(&self, broken: &mut Vec<String>) -> Result<(), StorageFailure> {
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Role), &mut |row| {
             if LogRole::decode(row.value).is_none() {
-                broken.push(format!("the index entry {:?} for a log's role is malformed", row.key));
+                broken.push(format!("the index entry {:?} for a move between log directories is malformed", row.key));
             }
             true
         })?;
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Rewritten), &mut |row| {
             if RewriteProgress::decode(row.value).is_none() {
-                broken.push(format!("the index entry {:?} for the progress of a log rewrite is malformed", row.key));
+                broken.push(format!("the index entry {:?} for log rewrite progress is malformed", row.key));
             }
             true
         })?;
@@ -203,7 +203,7 @@ impl LogCheck<'_> {
             };
             if gap {
                 let what = format!(
-                    "the chunks (log segments) at offsets {} and {} are not contiguous",
+                    "the log segments at offsets {} and {} are not contiguous",
                     pair[0].base_offset, pair[1].base_offset
                 );
                 self.of_log(log, None, what);
@@ -214,12 +214,12 @@ impl LogCheck<'_> {
             self.of_log(
                 log,
                 None,
-                format!("the log's chunks (segments) total {bytes} bytes, but its recorded size is {}", state.bytes),
+                format!("the log's segments total {bytes} bytes, but the recorded log size is {}", state.bytes),
             );
         }
         if state.open.next_offset != state.log_end {
             let what = format!(
-                "the active chunk (log segment) ends at offset {}, but the log ends at {}",
+                "the active segment ends at offset {}, but the log ends at {}",
                 state.open.next_offset, state.log_end
             );
             self.of_log(log, None, what);
@@ -320,7 +320,7 @@ fn miscounted(rows: &Path, log: &DescribedLog, chunks: &[&Chunk], found: &[u64])
     let is_wrong =
         |(chunk, bytes): &(&&Chunk, &u64)| chunk.base_offset >= log.state.log_start && chunk.bytes != **bytes;
     let (chunk, bytes) = chunks.iter().zip(found).find(is_wrong)?;
-    let what = format!("the batches in a chunk (log segment) total {bytes} bytes, but the index says {}", chunk.bytes);
+    let what = format!("the batches in a log segment total {bytes} bytes, but the index says {}", chunk.bytes);
     Some(Finding::damage(rows, None, what).of_partition(&log.name, Some((chunk.base_offset, chunk.next_offset - 1))))
 }
 

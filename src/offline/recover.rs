@@ -108,7 +108,7 @@ impl Rescue {
         let mut lines = vec![self.state()];
         if self.request.kind == RescueKind::Rejoin {
             lines.push(format!(
-                "Node {node} will set its metadata aside and fetch the metadata from the other controllers."
+                "Node {node} will move its metadata aside and fetch a new copy from the other controllers."
             ));
             lines.push("Kept: this node's partitions. Topics unknown to the other controllers remain on disk.".into());
             lines
@@ -130,12 +130,12 @@ impl Rescue {
         lines.push(format!("  {} partitions that are in sync on this node, with all their records", in_sync.len()));
         lines.push("May be lost:".into());
         lines.push(
-            "  all metadata changes and records that are newer than this node's metadata, even those on other brokers"
+            "  metadata changes and records written after this node's last metadata update, even on other brokers"
                 .into(),
         );
         if !behind.is_empty() {
             let fate = match is_alone {
-                true => "these partitions will be served without those records",
+                true => "these partitions will go online without the missing records",
                 false => "these partitions will wait for an in-sync broker or an unclean leader election",
             };
             lines.push(format!(
@@ -233,9 +233,10 @@ impl Rescue {
             RescueKind::Rejoin if self.request.is_controller => format!("Done. Start this node. {joins}"),
             RescueKind::Rejoin => "Done. Start this node.".into(),
             RescueKind::OnlyVoter => format!(
-                "Done. Start this node with the same configuration. Format and start the nodes that have new disks. On \
-                 controllers that still have their old disks, run `ottla recover --rejoin` before starting them. \
-                 {joins} Consumer groups and acks=all producers are blocked until min.insync.replicas brokers are back."
+                "Done. Start this node with the same configuration. Then:\n  Format and start the nodes that have new \
+                 disks.\n  On each controller that still has its old disk, run `ottla recover --rejoin`, then start \
+                 the controller.\n{joins}\nConsumer groups and acks=all producers are blocked until \
+                 min.insync.replicas brokers are back."
             ),
         }
     }

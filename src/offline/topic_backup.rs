@@ -167,8 +167,8 @@ pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -
     }
     let hidden = |_| {
         format!(
-            "job {id} erased records from {topic}. To exclude those records from the restore, you need Delete \
-             permission on {topic}"
+            "job {id} erased records from {topic}, so the restore must skip those records. Identifying them requires \
+             Delete permission on {topic}"
         )
     };
     backup.erase(&ErasureClaim::new(cluster_id, &job).map_err(hidden)?);

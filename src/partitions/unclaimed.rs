@@ -45,7 +45,7 @@ pub(super) fn report(kept: &Logs, log_dirs: &LogDirs) {
         partitions = kept.len(),
         bytes,
         first = named.join(", "),
-        "found stray logs of partitions that are not in the cluster metadata. The logs are kept and will be served if \
-         their topic reappears. Check whether a data directory was replaced or restored from an old copy"
+        "found stray logs of partitions that are not in the cluster metadata. The logs are kept in case their topics \
+         reappear. Check whether a data directory was replaced or restored from an old copy"
     );
 }

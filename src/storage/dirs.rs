@@ -193,8 +193,8 @@ fn unwritable(path: &Path, action: &str, error: &io::Error) -> NotTaken {
         let (user, shown) = (rustix::process::geteuid().as_raw(), path.display());
         let create = if path.exists() { String::new() } else { format!("mkdir -p {shown} && ") };
         why += &format!(
-            ". This process runs as user {user}. Make that user the owner of the directory, or of the volume mounted \
-             there: {create}chown -R {user} {shown}"
+            ". This process runs as user {user}. Make that user the owner of the directory or mounted volume: \
+             {create}chown -R {user} {shown}"
         );
     }
     NotTaken::Unreadable(why)

@@ -137,9 +137,9 @@ fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &
         tracing::warn!(
             partition,
             offsets,
-            "records that were deleted after the backup was taken have not been restored. To restore them from the \
-             backup, use `ottla restore-topic --as`. If they are still in the bucket, you can also use `ottla \
-             restore-cluster --restore-point`"
+            "some records in the backup were not restored because they were deleted later. To recover them, use `ottla \
+             restore-topic --as`. If the bucket still has the records, you can also use `ottla restore-cluster \
+             --restore-point`"
         );
     }
 }

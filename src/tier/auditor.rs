@@ -23,9 +23,9 @@ const QUICK_LISTING: Duration = Duration::from_secs(5);
 /// The most unknown packs that are remembered, and that an error names.
 const UNKNOWN_MAX: usize = 1_000_000;
 const NAMES_MAX: usize = 20;
-const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket. The offsets were logged \
-    during the last recovery or rebuild. Restore the objects and run `ottla tier rebuild`, or delete the affected \
-    records";
+const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket. The broker log of the last \
+    recovery or tier rebuild lists these offsets. Restore the objects and run `ottla tier rebuild`, or delete the \
+    affected records";
 
 /// What the last listing found.
 struct BucketListing {
@@ -169,8 +169,8 @@ impl BucketListing {
             return Ok(());
         }
         Err(TierError::Unavailable(format!(
-            "job {job} is blocked by objects in the bucket that are unknown to this cluster. They may contain records \
-             of the job's topic, and can be left behind by a restore. Delete these objects: {}",
+            "job {job} is blocked by objects in the bucket that may contain the topic's records. This cluster does not \
+             track them; they may be left over from a restore. Delete these objects: {}",
             holding.join(", ")
         )))
     }
@@ -197,7 +197,7 @@ async fn report(parts: &TierParts, state: &JobState, keys_destroyed: Vec<u64>) -
     let root = keys.root().map(RootKeys::fingerprint).unwrap_or_default();
     let work = JobWork { records_removed, places, keys_destroyed, root, ..JobWork::default() };
     let reported = parts.metadata.report_order_of_tier(job, work).await;
-    reported.map_err(|why| TierError::Unavailable(format!("cannot report a job to the controller: {why}")))
+    reported.map_err(|why| TierError::Unavailable(format!("cannot report job progress to the controller: {why}")))
 }
 
 /// The packs with live runs, in the image and in its indexes, ascending.

@@ -23,11 +23,12 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
         }
         if !keys.put_again(id).await? {
             failure = Some(TierError::Unreadable(format!(
-                "the encryption key object keys/{id:016x} is missing from the bucket and is not cached on this broker. \
-                 Records encrypted with it cannot be read: restore the object and check the bucket's lifecycle rules"
+                "the encryption key keys/{id:016x} is missing from the bucket, and this broker has no cached copy. \
+                 Records encrypted with this key cannot be read. Restore the object and check the bucket's lifecycle \
+                 rules"
             )));
         } else if is_needed(&parts.metadata.image(), id) {
-            tracing::warn!(key = format!("{id:016x}"), "restored a key that was missing from the bucket");
+            tracing::warn!(key = format!("{id:016x}"), "restored an encryption key that was missing from the bucket");
         } else {
             keys.delete(id).await?;
         }

@@ -159,9 +159,8 @@ impl Ownership {
             return self.start_history(parts, before, found).await;
         }
         Err(TierError::Unavailable(format!(
-            "uploads are paused for another {} because this cluster was restored or recovered, and the previous owner \
-             of {} may still be running. If the previous owner is permanently lost, set ottla.tier.take.over={} to \
-             skip the wait",
+            "uploads are paused for another {} after a restore or recovery, in case the original cluster is still \
+             writing to {}. If the original cluster is permanently lost, set ottla.tier.take.over={} to skip the wait",
             time_span(left_ms),
             parts.tier.bucket(),
             found.0
@@ -297,7 +296,8 @@ fn lost(parts: &TierParts, claimed: i64, found: i64) -> String {
              and run `ottla restore-cluster` on empty directories. To start without that data instead"
         ),
         (false, _) => format!(
-            "{place} is owned by another cluster or by a newer copy of this cluster. If that owner is permanently lost"
+            "{place} is owned by another cluster, possibly a newer copy of this one. If the other cluster is \
+             permanently lost"
         ),
     };
     format!("uploads and deletions are paused because {cause}, set ottla.tier.take.over={found}")

@@ -269,8 +269,8 @@ impl UploadJob {
 fn missing_range(partition: &Partition) -> Option<TierError> {
     let missing = ottla_partitions::missing_offsets(partition)?;
     Some(TierError::Unreadable(format!(
-        "offsets {} to {} of {partition:?} are in neither the tier nor the local log, so later records cannot be \
-         uploaded. Run `ottla tier rebuild` to search the bucket for them, or discard the missing offsets with \
+        "offsets {} to {} of {partition:?} are in neither the tier nor the local log. This gap blocks further uploads. \
+         Run `ottla tier rebuild` to search the bucket for the missing offsets, or discard them with \
          kafka-delete-records.sh",
         missing.start,
         missing.end - 1

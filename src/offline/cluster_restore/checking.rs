@@ -48,9 +48,9 @@ pub(super) async fn check_packs(env: &Env, packs: &Packs, image: &ClusterImage) 
     }
     if !needed.missing.is_empty() {
         return Err(format!(
-            "the bucket is missing {} with records of {}. Put the missing objects back, unless an erasure deleted \
-             them. Otherwise, use --skip-topic to restore the topic empty. A tiered topic can also be restored with a \
-             gap. Consumers stop at the gap until you delete all records up to its end",
+            "the bucket is missing {} with records of {}. Put the objects back (unless an erasure deleted them), or \
+             use --skip-topic to restore the topic empty. If you restore a tiered topic without them, consumers stop \
+             at the gap until you delete all records up to the end of the gap",
             counted(needed.missing.len(), "data object"),
             Vec::from_iter(needed.topics).join(", ")
         ));

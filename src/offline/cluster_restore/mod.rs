@@ -111,7 +111,7 @@ impl<'a> ClusterRestore<'a> {
         let (cluster, at) = (&self.image.cluster_id, timestamp_text(self.written_ms));
         let question = format!(
             "This restores cluster {cluster} as of {at} and takes over its bucket. If the original cluster is still \
-             running, it will no longer be able to upload. Is the original cluster permanently lost?"
+             running, it will lose write access to the bucket. Is the original cluster permanently lost?"
         );
         self.unstored.is_some().then_some(question)
     }
@@ -227,9 +227,9 @@ fn joined(
 ) -> Result<Option<OpenRestore>, String> {
     let Some(open) = open.filter(|_| choices.generation != Some(next)) else {
         return match choices.generation.filter(|asked| *asked != next) {
-            Some(asked) => {
-                Err(format!("--generation {asked}: no such restore is in progress; the next generation is {next}"))
-            }
+            Some(asked) => Err(format!(
+                "--generation {asked}: no such restore is in progress. To start a new restore, use --generation {next}"
+            )),
             None => Ok(None),
         };
     };
@@ -238,7 +238,7 @@ fn joined(
     let doubt = match choices.generation {
         Some(asked) if asked != generation => Some(format!("--generation is {asked}")),
         _ if !choices.skipped.is_subset(&open.plan.skipped) => {
-            Some("it includes a topic that you listed in --skip-topic".to_owned())
+            Some("that restore includes a topic that you listed in --skip-topic".to_owned())
         }
         Some(_) if has_brokers => None,
         _ => open.doubt(node, &choices.brokers, now_ms),
@@ -249,8 +249,8 @@ fn joined(
     }
     doubt.map_or(Ok(Some(open)), |why| {
         Err(format!(
-            "the restore of generation {generation} is still in progress, but {why}. Nothing was changed. Use \
-             --generation {generation} to join that restore, or --generation {next} on all nodes to start a new restore"
+            "found an unfinished restore (generation {generation}), but {why}. Nothing was changed. To join that \
+             restore, use --generation {generation}. To start a new restore, use --generation {next} on all nodes"
         ))
     })
 }
@@ -280,7 +280,7 @@ fn new_plan(
     let controllers: Vec<BrokerId> = config.has_role("controller").then_some(node).into_iter().chain(named).collect();
     let voter = *controllers
         .first()
-        .ok_or("the configuration does not list any controller by node ID. Restore a controller first")?;
+        .ok_or("cannot determine a controller's node ID from this node's configuration. Restore a controller first")?;
     let nodes = brokers.iter().copied().chain(controllers).collect();
     if let Some(name) = choices.skipped.iter().find(|name| image.topics.by_name(name).is_none()) {
         return Err(format!("--skip-topic {name}: the restore point has no such topic"));

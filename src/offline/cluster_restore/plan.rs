@@ -65,14 +65,15 @@ impl OpenRestore {
     /// Why `node` must not join unasked; `brokers` are those of its command line.
     pub(super) fn doubt(&self, node: BrokerId, brokers: &BTreeSet<BrokerId>, now_ms: WallMillis) -> Option<String> {
         if !brokers.is_empty() && *brokers != self.plan.brokers {
-            Some(format!("it is for brokers {}", id_list(&self.plan.brokers)))
+            Some(format!("that restore is for brokers {}", id_list(&self.plan.brokers)))
         } else if !self.plan.nodes.contains(&node) {
-            Some(format!("it is for nodes {}", id_list(&self.plan.nodes)))
+            Some(format!("that restore is for nodes {}", id_list(&self.plan.nodes)))
         } else if self.done.contains(&node) {
             Some(format!("node {node} has already been restored"))
         } else {
             let begun = self.plan.begun_ms;
-            (now_ms.saturating_sub(begun) > JOIN_MS_MAX).then(|| format!("it started at {}", timestamp_text(begun)))
+            (now_ms.saturating_sub(begun) > JOIN_MS_MAX)
+                .then(|| format!("it started more than a day ago, at {}", timestamp_text(begun)))
         }
     }
 }

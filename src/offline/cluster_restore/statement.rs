@@ -17,12 +17,13 @@ const NAMED_MAX: usize = 12;
 
 const MISSING: &str = "\
 Missing:
-  records from the end offsets above onward; new records will reuse their offsets
-  changes after the restore point: topics, settings, users, ACLs, offset commits, and erasures (run those again)
-  possibly parts of committed transactions, because each partition ends at a different point. No transaction stays
-    open. Restart transactional producers
-  committed offsets beyond a partition's end offset: the group resumes at the end offset. Other groups may
-    consume some records again
+  records at or after the end offsets shown above. New records will reuse those offsets
+  changes after the restore point to topics, settings, users, ACLs and committed offsets
+  erasures made after the restore point. Run those erasures again
+  possibly parts of committed transactions, because each partition ends at a different point in time.
+    No transaction stays open. Restart transactional producers
+  committed offsets beyond a partition's end offset. The affected groups resume at the end offset.
+    Other groups may consume some records again
   passwords and private keys in dynamic broker settings and in mirrors, if the cluster had no root key";
 
 /// The outcome of a restore for the whole cluster.
@@ -118,7 +119,7 @@ impl fmt::Display for RestoreStatement {
         writeln!(f, "Restored as of {}:", timestamp_text(self.restore_point_ms))?;
         let (acls, users) = (counted(self.acls, "ACL"), counted(self.scram_credentials, "SCRAM credential"));
         let (count, jobs) = (counted(topics.len(), "topic"), counted(self.orders, "job"));
-        writeln!(f, "  {count} with IDs and settings, {acls}, {users}, {jobs}")?;
+        writeln!(f, "  {count} (including IDs and settings), {acls}, {users}, {jobs}")?;
         let (empty, found): (Vec<_>, Vec<_>) = topics.iter().partition(|topic| topic.source == "nothing");
         found.iter().try_for_each(|topic| writeln!(f, "  {topic}"))?;
         if !empty.is_empty() {

@@ -72,8 +72,8 @@ impl ExpiringRecords {
         let sentence = |((topic, group), (unread, limits)): (_, (i64, RetentionForecast))| {
             format!(
                 "WARNING: retention will delete {} in topic {topic} that group {group} has not consumed. To keep these \
-                 records, delay retention by starting the broker with --override log.initial.task.delay.ms=3600000, \
-                 then set {} on the topic",
+                 records, start the broker with --override log.initial.task.delay.ms=3600000, which delays retention \
+                 by an hour. Then set {} on the topic",
                 counted(unread, "record"),
                 limits.remedy()
             )

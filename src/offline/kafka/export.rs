@@ -100,8 +100,8 @@ fn check_settings(transfer: &Transfer<'_>) -> Result<(), String> {
     }
     if voters.len() > 1 {
         return Err(
-            "controller.quorum.voters: an export creates a single-node cluster. List only one node. To be able \
-            to add controllers later, use controller.quorum.bootstrap.servers instead"
+            "controller.quorum.voters: list only one node, because an export creates a single-node cluster. If you \
+             plan to add controllers later, use controller.quorum.bootstrap.servers instead"
                 .into(),
         );
     }
@@ -140,9 +140,9 @@ fn refuse_tiered(source: &ClusterImage, logs: &BTreeMap<TopicIdPartition, Source
         return Ok(());
     }
     Err(format!(
-        "some records of {} exist only in tiered storage, which Kafka cannot read. Start the cluster, set \
-         ottla.tier.fetch.back=true on each of these topics, and wait until `ottla status` shows no tiered data for \
-         them",
+        "some records of {} exist only in tiered storage, which Kafka cannot read. Start the cluster and set \
+         ottla.tier.fetch.back=true on these topics to download the records. Then wait until `ottla status` shows no \
+         tiered data for the topics",
         listed(&names)
     ))
 }

@@ -129,8 +129,8 @@ fn check_source(transfer: &Transfer<'_>, dirs: &[KafkaDir], source: &ClusterImag
     let node = transfer.node();
     if !transfer.config.is_set("node.id") && dirs.iter().all(|dir| dir.node != node) {
         return Err(format!(
-            "node.id is not set, and none of the directories belongs to node {node}. Specify the node's configuration \
-             file: --config server.properties"
+            "node.id is not set and defaults to {node}, but none of the directories belongs to that node. Specify the \
+             node's configuration file: --config server.properties"
         ));
     }
     let oldest = (METADATA_VERSION, source.features.level(METADATA_VERSION));
@@ -151,8 +151,8 @@ fn check_source(transfer: &Transfer<'_>, dirs: &[KafkaDir], source: &ClusterImag
     match source.settings.names(ResourceKind::Topic).find(is_tiered) {
         None => Ok(()),
         Some(name) => Err(format!(
-            "topic {name} has remote.storage.enable set, so its older records are in Kafka's tiered storage, which \
-             Ottla cannot read. Mirror the running cluster with `ottla cluster-mirrors`"
+            "topic {name} uses Kafka's tiered storage (remote.storage.enable), which Ottla cannot read. Mirror the \
+             running cluster with `ottla cluster-mirrors` instead"
         )),
     }
 }

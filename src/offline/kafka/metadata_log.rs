@@ -144,7 +144,7 @@ impl Replay {
             }
             KraftRecord::PartitionChange(it) => {
                 let partition = self.partitions.get_mut(&it.topic).and_then(|topic| topic.get_mut(&it.index));
-                partition.ok_or("change record for an unknown partition")?.apply(&change(it));
+                partition.ok_or("a PartitionChangeRecord refers to an unknown partition")?.apply(&change(it));
                 return Ok(());
             }
             KraftRecord::ClearElr(topic) => {
@@ -157,13 +157,13 @@ impl Replay {
                 MetadataRecord::RemoveTopic { id: topic.id }
             }
             KraftRecord::Config(it) => MetadataRecord::Config {
-                kind: ResourceKind::from_code(it.kind as u8).ok_or("config record with an unknown resource type")?,
+                kind: ResourceKind::from_code(it.kind as u8).ok_or("a ConfigRecord has an unknown resource type")?,
                 name: it.name.to_string(),
                 key: it.key.to_string(),
                 value: it.value.as_deref().map(str::to_owned),
             },
             KraftRecord::Acl(it) => {
-                let acl = acl(&it).ok_or("ACL of a type unknown to Apache Kafka 4.4")?;
+                let acl = acl(&it).ok_or("an ACL has a type that is not defined in Apache Kafka 4.4")?;
                 self.acls.insert(it.id, acl.clone());
                 MetadataRecord::AccessControl { acl, exists: true }
             }
@@ -274,7 +274,7 @@ fn credential(record: &ScramCredentialRecord) -> ScramCredential {
 }
 
 fn scram(user: &str, mechanism: i8, credential: Option<ScramCredential>) -> Result<MetadataRecord, String> {
-    let mechanism = ScramMechanism::from_code(mechanism).ok_or("credential with an unknown SCRAM mechanism")?;
+    let mechanism = ScramMechanism::from_code(mechanism).ok_or("a SCRAM credential has an unknown mechanism")?;
     Ok(MetadataRecord::ScramCredential { user: user.to_owned(), mechanism, credential })
 }
 
@@ -292,7 +292,7 @@ fn token(record: &DelegationTokenRecord) -> MetadataRecord {
 
 fn quota(record: &ClientQuotaRecord) -> Result<MetadataRecord, String> {
     let parts = record.entity.iter().map(|part| (part.kind.to_string(), part.name.as_deref().map(str::to_owned)));
-    let entity = QuotaEntity::of(&parts.collect()).map_err(|_| "quota with an unknown entity type")?;
+    let entity = QuotaEntity::of(&parts.collect()).map_err(|_| "a client quota has an unknown entity type")?;
     let value = (!record.is_removed).then_some(QuotaValue(f64::from_bits(record.value as u64)));
     Ok(MetadataRecord::ClientQuota { entity, key: record.key.to_string(), value })
 }

@@ -32,14 +32,14 @@ macro_rules! kraft_records {
             pub(super) fn decode(value: &[u8]) -> Result<Option<KraftRecord>, String> {
                 // All known varints have one byte.
                 let &[1, number, version, ref message @ ..] = value else {
-                    return Err("record with an unknown frame format".into());
+                    return Err("a metadata record has an unknown frame format".into());
                 };
                 match (number, version) {
                     $(($number, ..=$newest) => {
                         Ok(Some(KraftRecord::$variant(decode_message(message, version.into())?.0)))
                     })*
                     _ if SKIPPED.iter().any(|known| known.0 == number && known.1 >= version) => Ok(None),
-                    _ => Err(format!("record type {number}, version {version}, is unknown to Apache Kafka 4.4")),
+                    _ => Err(format!("record type {number} (version {version}) is not defined in Apache Kafka 4.4")),
                 }
             }
 

@@ -35,8 +35,8 @@ pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) 
     let absent: Vec<_> = newest.voters.iter().filter(|id| copies.iter().all(|copy| copy.node != **id)).collect();
     if 2 * absent.len() > newest.voters.len() {
         notes.push(format!(
-            "the metadata directories of most controllers were not specified (node {}). If the cluster kept running \
-             after node {} stopped, the import lacks the topics, settings and records that were added later",
+            "the metadata directories of most controllers were not specified (node {}). The imported metadata comes \
+             from node {}. Any topics, settings and records added after that node stopped are missing",
             listed(&absent),
             newest.node
         ));
@@ -89,8 +89,8 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     if !without_leader.is_empty() {
         notes.push(format!(
-            "the leader's directory was not specified for some partitions, so a follower was used. The latest records \
-             produced with acks=1 may be missing from: {}",
+            "the leader's directory was not specified for some partitions, so a follower was used as the source. These \
+             partitions may be missing the latest records produced with acks=1: {}",
             listed(&without_leader)
         ));
     }
@@ -99,8 +99,7 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     Err(format!(
         "the directories contain no in-sync replica of {} ({}). Specify all log directories of the brokers that host \
-         these partitions. If a partition is so new that it has no directory yet, start the Kafka cluster once more to \
-         create the directory",
+         these partitions. If a new partition has no directory yet, start and stop Kafka to create one",
         counted(missing.len(), "partition"),
         listed(&missing)
     ))

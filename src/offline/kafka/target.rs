@@ -57,7 +57,7 @@ impl UnfinishedMark {
             if !path.join(self.name()).exists() && !is_listed() && !contents(path, self).map_err(at(path))?.is_empty() {
                 return Err(format!(
                     "log.dirs: {shown} is not empty, so nothing was changed. Specify an empty directory with \
-                     --data-dir. If an earlier run of this command already completed there, start the broker instead"
+                     --data-dir. If this command has already succeeded for this directory, just start the broker"
                 ));
             }
             if let Some(source) = transfer.sources.iter().find(|source| overlap(source, path)) {

@@ -386,7 +386,7 @@ fn settings_that_mean_nothing_on_the_other_side_are_left_out() {
 #[test]
 fn what_cannot_be_imported_whole_is_refused() {
     let tiered = Cluster::new(vec![setting(ResourceKind::Topic, "orders", "remote.storage.enable", "true")]);
-    tiered.refuses(&[1], "topic orders has remote.storage.enable");
+    tiered.refuses(&[1], "topic orders uses Kafka's tiered storage (remote.storage.enable)");
     let feature = KraftRecord::FeatureLevel(FeatureLevelRecord { name: "other.version".into(), level: 1 });
     let cluster = Cluster::new(vec![feature]);
     cluster.refuses(&[1], "feature other.version at level 1");

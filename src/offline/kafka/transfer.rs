@@ -57,9 +57,8 @@ impl Transfer<'_> {
         if self.config.has_role("broker") && self.config.has_role("controller") {
             return Ok(());
         }
-        Err("process.roles: this node must be both a broker and a controller, because it receives the metadata and the \
-             records. Set the roles to broker,controller and configure a controller listener. You can move to \
-             dedicated controllers later (docs/migrate/import-export.md)"
+        Err("process.roles: this node must be both a broker and a controller. Set the roles to broker,controller and \
+             add a controller listener. To use dedicated controllers, see docs/migrate/import-export.md"
             .into())
     }
 }

@@ -79,7 +79,7 @@ fn files(folders: &[PathBuf], prefix: &str) -> Result<Vec<(i64, PathBuf)>, Strin
                 let (other, path) = (other.display(), path.display());
                 return Err(format!(
                     "{other} and {path} belong to different ZooKeeper servers. Specify the directories of only one \
-                     server. Choose a server that was still running when Kafka was shut down"
+                     server, which must have been running when Kafka was shut down"
                 ));
             }
             files.push((zxid, path));
@@ -121,7 +121,8 @@ fn replay(znodes: &mut Znodes, last: i64, mut entry: Jute<'_>) -> Result<i64, St
     if zxid != last + 1 && zxid as u32 != 1 {
         return Err(format!(
             "the transactions between {last:#x} and {zxid:#x} are missing. Specify both dataDir and dataLogDir, or use \
-             the directories of another ZooKeeper server. Compressed snapshots are not supported"
+             the directories of another ZooKeeper server. This error can also be caused by compressed snapshots, which \
+             are not supported"
         ));
     }
     apply(znodes, kind, entry).map(|()| zxid).ok_or_else(|| format!("transaction {zxid:#x} is malformed"))

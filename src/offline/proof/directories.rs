@@ -179,7 +179,7 @@ impl<'a> DirectorySearch<'a> {
             for (mark, count) in suspects {
                 records += if self.is_in_a_log(mark)? { 0 } else { count };
             }
-            proof.note(format_args!("{}: data outside any log", file.display()), records);
+            proof.note(format_args!("{}: leftover data outside any log", file.display()), records);
         }
         Ok(())
     }

@@ -116,8 +116,8 @@ impl ErasureClaim {
         match unnamed.first().filter(|_| proof.findings.is_empty()) {
             None => Ok(proof),
             Some(id) => Err(format!(
-                "NOT PROVED: the topic with ID {id} has records with erased keys. Its name is unknown, so it may be an \
-                 earlier topic named {}. {remedy}",
+                "NOT PROVED: the topic with ID {id} has records with erased keys. Its name is unknown, so it could be \
+                 a deleted topic that was also named {}. {remedy}",
                 printable(&self.topic_name)
             )),
         }

@@ -249,7 +249,7 @@ impl DirCare<'_> {
             folders.into_iter().partition(|folder| folder.extension().is_some_and(|it| it == REPLACED));
         for folder in replaced {
             remove(&folder)?;
-            tracing::info!(path = %folder.display(), "deleted damaged records that have been re-replicated");
+            tracing::info!(path = %folder.display(), "deleted the damaged copy of re-replicated records");
         }
         if left.is_empty() { remove(&self.0.path.join(SET_ASIDE)) } else { Ok(()) }
     }

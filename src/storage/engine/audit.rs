@@ -42,7 +42,7 @@ pub(super) fn audit(
         let (live, length, ranges) = counted.remove(&file).unwrap_or_default();
         let mut report = |what: String| wrong.push((file, what));
         if live != row.live || (live < row.stored && !row.has_garbage()) {
-            report(format!("the file has {live} bytes in use, which does not match its index entry: {row:?}"));
+            report(format!("the file's used size ({live} bytes) does not match its index entry: {row:?}"));
         }
         if live > 0 && length_of(file).is_none_or(|found| found < length) {
             report(format!("the file is missing, or is shorter than the expected {length} bytes"));
@@ -55,12 +55,12 @@ pub(super) fn audit(
         };
         ranges.iter().filter(|range| !is_known(range)).for_each(|range| {
             report(format!(
-                "{} is in this file, but not in the offset ranges that the index lists for the file",
+                "{} is in this file, but is missing from the index's list of the file's contents",
                 shown(range.start)
             ));
         });
         if file & SEALED != 0 && file >= next_file {
-            report("the index lists this file's number as unused, so a new file could get the same number".into());
+            report("the index marks this file's number as unused, so a new file could be given the same name".into());
         }
     }
     wrong.extend(counted.into_keys().map(|file| {

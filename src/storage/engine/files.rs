@@ -190,7 +190,10 @@ impl DataFiles {
         // The file's row is deleted next, and nothing would look for a file that a power cut brought back.
         self.disk.sync_folder(folder)?;
         if !is_read && let Err(error) = file.free(&self.env) {
-            tracing::debug!(%error, file = %path.display(), "cannot free a deleted file gradually, freeing it now");
+            tracing::debug!(
+                %error, file = %path.display(),
+                "cannot release a deleted file's disk space gradually, releasing it all at once"
+            );
         }
         Ok(())
     }

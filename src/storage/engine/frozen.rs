@@ -202,7 +202,7 @@ impl Frozen {
         }
         if let (false, Some(position)) = (met, flushed) {
             let what = format!(
-                "the index refers to byte {} of file {}, but the data at that position is missing or incomplete",
+                "the index refers to byte {} of file {}, but the data there is missing or incomplete",
                 position.at, position.file
             );
             findings.push(Finding::damage(&folder, None, what));

@@ -488,9 +488,7 @@ fn replay(
     };
     let at = file.visit_whole_groups(salt, begin.max(FILE_HEADER_BYTES as u64)..u64::MAX, apply)?;
     if at == begin {
-        return damaged(format!(
-            " is damaged at byte {at}: the index refers to data at that position, but the data is unreadable"
-        ));
+        return damaged(format!(" is damaged at byte {at}: data that the index refers to is unreadable"));
     }
     if file.is_zero_from(at)? {
         return Ok(at);
@@ -498,7 +496,7 @@ fn replay(
     let Some(last) = last else { return damaged(format!(" is damaged at byte {at}")) };
     if let Some(later) = file.synced_behind(at, salt)? {
         return damaged(format!(
-            " is damaged at byte {at}: not a torn write, since the data at byte {later} is intact"
+            " is damaged at byte {at}. This is not a torn write, because later data (at byte {later}) is intact"
         ));
     }
     if !file.is_reused() {

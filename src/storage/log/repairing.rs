@@ -244,7 +244,7 @@ impl Splice {
         let Splice { offsets, batches, key_id, growth, spent_markers } = self;
         log.home.check_space(AppendOrigin::Coordinator).map_err(|_| "the disk is full")?;
         if log.cipher().wanted_key_id().ok() != Some(key_id) {
-            return Err("the topic's data key has changed".into());
+            return Err("the topic's encryption key has changed".into());
         }
         let (mut write, log_start) = (Write::new(), log.state.log_start);
         write.delete_range(

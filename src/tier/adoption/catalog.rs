@@ -49,8 +49,8 @@ pub fn records(
             tracing::error!(
                 order = job.id,
                 topic = job.topic_name,
-                "the details of an erasure job are missing from the bucket. Repeat this job and every other erasure \
-                 that was requested for the topic after the backup"
+                "the details of an erasure job are missing from the bucket. Repeat every erasure that was requested \
+                 for this topic after the backup, including this job"
             );
             continue;
         }

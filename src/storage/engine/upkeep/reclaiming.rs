@@ -107,7 +107,10 @@ pub(super) async fn delete_dead_files(work: &mut Work<'_>, ledger: &mut Ledger) 
             edits.files.insert(file, Some(row).filter(|row| row.live > 0));
             if row.live > 0 {
                 let path = work.store.files.path(file);
-                tracing::error!(file = %path.display(), "a file's live byte count was incorrect, keeping the file");
+                tracing::error!(
+                    file = %path.display(),
+                    "a file's live byte count was incorrect, keeping the file because it still contains records"
+                );
                 continue;
             }
             if file & SEALED == 0 && !std::mem::replace(&mut is_flushed, true) {
