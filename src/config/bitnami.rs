@@ -247,7 +247,7 @@ impl Image<'_> {
             let key = format!("{prefix}.{}.sasl.jaas.config", own_mechanism.to_lowercase());
             if own.is_none() && !has_file && !self.written.contains_key(&key) && !is_alone(&self.broker) {
                 return Err(format!(
-                    "Nodes authenticate on listener {listener} with KAFKA_{role}_PASSWORD, which is not set"
+                    "KAFKA_{role}_PASSWORD is not set, but nodes need it to authenticate on listener {listener}"
                 ));
             }
         }

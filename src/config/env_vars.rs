@@ -95,8 +95,8 @@ pub fn dropped_backslashes(environment: &[(String, String)]) -> Vec<String> {
     names
         .map(|(name, _)| {
             format!(
-                "{name} contains a single backslash, which is dropped, as in Kafka's Docker image. To keep the \
-                 backslash, double it"
+                "{name} contains an unescaped backslash. As in Kafka's Docker image, the backslash is dropped; to keep \
+                 it, write two backslashes"
             )
         })
         .collect()

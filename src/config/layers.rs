@@ -377,7 +377,9 @@ impl Config {
         let lost = effective(&self.layers).into_keys().filter(|name| is_lost(name) && broker_row(name).is_some());
         let warning = |name: String| {
             let place = origins.place(&name, self.source_of(&name));
-            format!("`{name}`, set {place}, has no effect: the listener must exist, and its name must be lowercase")
+            format!(
+                "`{name}`, set {place}, has no effect: the listener name in this key is unknown or is not lowercase"
+            )
         };
         lost.map(warning).collect()
     }
@@ -572,10 +574,14 @@ fn surprise(row: &SettingRow, text: &str) -> Option<&'static str> {
         return Some("is quoted; the quotes become part of the value");
     }
     if row.sensitive() && text.split_once("${").is_some_and(|(_, rest)| rest.contains('}')) {
-        return Some("has a placeholder that config.providers cannot resolve; the placeholder becomes the secret");
+        return Some(
+            "has a placeholder that config.providers cannot resolve; the placeholder text itself is used as the secret",
+        );
     }
     let is_of_zookeeper = row.name == "authorizer.class.name" && !["", STANDARD_AUTHORIZER].contains(&trim(text));
-    is_of_zookeeper.then_some("is treated as StandardAuthorizer. ACLs in ZooKeeper are not read: import or mirror them")
+    is_of_zookeeper.then_some(
+        "is treated as StandardAuthorizer. Ottla does not read ACLs from ZooKeeper, so import or mirror them",
+    )
 }
 
 fn is_quoted(text: &str) -> bool {

@@ -35,8 +35,8 @@ pub fn parse_settings(text: &str) -> Result<BTreeMap<String, PropertyEntry>, Str
     match entries.iter().find(|(key, _)| key.starts_with("-----")) {
         None => Ok(entries),
         Some((_, PropertyEntry { line, .. })) => Err(format!(
-            "line {line} contains PEM data outside of a setting: end every line of a multi-line PEM value, except the \
-             last, with a backslash"
+            "line {line} contains PEM data outside of a setting. To continue a PEM value on the next line, end the \
+             line with a backslash"
         )),
     }
 }

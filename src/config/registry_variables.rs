@@ -80,8 +80,8 @@ impl RegistryVariables {
             };
             (!names.is_empty() && !is_given(protection)).then(|| {
                 format!(
-                    "{names}: the schema registry inherits {what} from the broker, but the broker has no {what} \
-                     configured; {remedy}"
+                    "{names}: the schema registry uses the broker's {what} settings, but {what} is not enabled on the \
+                     broker; {remedy}"
                 )
             })
         };

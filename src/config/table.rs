@@ -243,11 +243,11 @@ const OF_KAFKA: &str = "only Kafka's built-in classes are recognized; any other 
 const OF_JAVA: &str = "the standard Java values are accepted and ignored; any other value fails startup";
 const REFUSED: &str = "Java classes cannot be loaded, so startup fails if a class is specified";
 const BY_FACTOR: &str = "only sasl.login.refresh.window.factor determines when a token is refreshed";
-const UNSIGNED: &str = "assertions are not generated, only read from sasl.oauthbearer.assertion.file";
+const UNSIGNED: &str = "Ottla does not generate JWT assertions; it reads them from sasl.oauthbearer.assertion.file";
 const NO_WARMUP: &str = "warm-up tasks are not assigned, as in Kafka 4.4";
 const NO_JVM: &str = "Java classes cannot be loaded";
-const SMALL_INDEX: &str =
-    "there are no index files; as in Kafka, a low value makes a tiered topic upload its data in smaller pieces";
+const SMALL_INDEX: &str = "there are no index files. This setting affects only tiered topics, where a low value \
+                           causes smaller uploads, as in Kafka";
 const NO_SEGMENTS: &str = "the storage engine does not use segment or index files";
 const SYNCED: &str = "records are synced to disk before they are acknowledged; see ottla.sync.before.ack";
 const NO_PURGATORY: &str = "completed requests are freed immediately";
@@ -258,11 +258,9 @@ const METADATA_LOG: &str = "the controller quorum snapshots and prunes the metad
 const TIER_OWN: &str = "tiered storage is built in and does not use plugins; see ottla.tier.url";
 const TIER_POOLS: &str = "tiered storage does not use dedicated thread pools";
 const TIER_RATES: &str = "tiered storage rate limits do not use sample windows";
-const CHECKED_WHEN_PRODUCED: Honoured = Partly(
-    "the limit applies only to produce requests; compaction and timestamp lookups can read stored records of \
-            any size",
-);
-const MOVES_MEASURED: &str = "the rate is always measured over 11 seconds";
+const CHECKED_WHEN_PRODUCED: Honoured =
+    Partly("the limit applies only when records are produced, not when compaction or a timestamp lookup reads them");
+const MOVES_MEASURED: &str = "the rate is always measured over Kafka's default period of 11 seconds";
 
 /// One row per broker key, in the order of the manual.
 pub static BROKER_ROWS: &[SettingRow] =
@@ -283,8 +281,8 @@ settings! {
 
     section "Log" {
         hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
-            "The delay after startup before the first retention check. If log.retention.check.interval.ms is shorter, \
-             that interval is used instead. A delay above the default of 30 seconds is never shortened.";
+            "The delay after startup before the first retention check. A delay of 30 seconds (the default) or less is \
+             capped at log.retention.check.interval.ms.";
     }
     section "Disk health" {
         "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
@@ -294,19 +292,18 @@ settings! {
             "The rate at which the scrubber, a background check for corruption, reads each data directory. While \
              clients are using the disk, the scrubber reads at a quarter of this rate. 0 disables the scrubber.";
         "ottla.scrub.interval.ms" ottla_scrub_interval_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The delay between scrubber passes. The scrubber is a background check for disk corruption.";
+            "The pause between two background checks (scrubs) of the disk for corruption.";
     }
     section "Tiered storage" {
         "ottla.tier.restore.point.retention.ms" ottla_tier_restore_point_retention_ms: i64 = "-1", AtLeast(-1),
             ClusterWide, Yes,
-            "How long older restore points (copies of the cluster metadata in tiered storage) are retained, along with \
-             the objects they reference. The retention never exceeds one third of ottla.reclaim.delay.max.ms. -1 \
-             selects the retention automatically: 8 hours with the default settings, or six times \
-             ottla.tier.delete.delay.ms if you have lowered that setting.";
+            "How long restore points (metadata snapshots in the bucket) and the data they refer to are kept. The \
+             maximum is one third of ottla.reclaim.delay.max.ms, or 8 hours by default. -1 selects that maximum. If \
+             you lower ottla.tier.delete.delay.ms, -1 selects six times that delay, up to the maximum.";
         "ottla.tier.metadata.runs" ottla_tier_metadata_runs: i32 = "8192", AtLeast(1), ClusterWide, Yes,
-            "The maximum number of uploaded offset ranges that are listed in the cluster metadata. Older ranges move \
-             to an index in the bucket. If this value is less than twice the number of tiered partitions, that larger \
-             number is used.";
+            "Limits the size of the cluster metadata, which has an entry for each offset range uploaded to tiered \
+             storage. Above this number of entries, the oldest move to an index in the bucket. The effective limit is \
+             at least two entries per tiered partition.";
         "ottla.tier.sse" ottla_tier_sse: Option<String> = null, OneOf(&["AES256", "aws:kms", "aws:kms:dsse"]), ReadOnly,
             Yes,
             "The server-side encryption to request for S3 uploads. Set it if the bucket policy requires it.";
@@ -388,7 +385,8 @@ settings! {
             AtLeast(0), ReadOnly, Ignored("controller.quorum.fetch.timeout.ms controls election timing"),
             "The maximum backoff between elections.";
         "controller.quorum.append.linger.ms" controller_quorum_append_linger_ms: i32 = "25", AtLeast(0), ReadOnly,
-            Ignored("the controller writes immediately, and batches the records that arrive during a write"),
+            Ignored("the controller writes records without delay; records that arrive during one write are batched \
+                     into the next"),
             "How long the quorum leader batches records before writing them.";
         "controller.quorum.request.timeout.ms" controller_quorum_request_timeout_ms: i32 = "2000", AtLeast(0),
             ReadOnly, Ignored("the timeout is fixed at 2 seconds, or 20 seconds for snapshot chunks"),
@@ -422,8 +420,8 @@ settings! {
             Ignored("backpressure is applied per connection"),
             "The number of queued requests at which the broker stops reading from sockets.";
         "queued.max.request.bytes" queued_max_request_bytes: i64 = "-1", Any, ReadOnly,
-            Partly("the default limit is 512 MiB (less on a broker with little memory), whereas Kafka has no default \
-                    limit"),
+            Partly("Kafka has no limit by default, but Ottla defaults to 512 MiB, or less on a broker with little \
+                    memory"),
             "The limit on the total size of in-flight requests. Above this limit, the broker stops reading large \
              requests.";
         "socket.send.buffer.bytes" socket_send_buffer_bytes: i32 = "102400", Any, ReadOnly,
@@ -454,8 +452,7 @@ settings! {
             AtLeast(0), ReadOnly, Yes,
             "The delay before a connection is closed after failed authentication.";
         "request.timeout.ms" request_timeout_ms: i32 = "30000", Any, ReadOnly,
-            Partly("this setting mainly limits how long a request waits for a change to the cluster metadata to \
-                    complete"),
+            Partly("this setting mainly limits how long a request waits for the controller to apply a metadata change"),
             "How long this broker waits for responses to its own requests.";
         "socket.connection.setup.timeout.ms" socket_connection_setup_timeout_ms: i64 = "10000", Any, ReadOnly,
             Ignored(CONNECTING),
@@ -530,16 +527,16 @@ settings! {
         "cordoned.log.dirs" cordoned_log_dirs: Vec<String> = "", Distinct, PerBroker, Yes,
             "The data directories in which no new replicas are placed.";
         "log.segment.bytes" log_segment_bytes: i32 = "1073741824", AtLeast(1048576), ClusterWide,
-            Partly("there are no segment files; this setting instead limits the size of a batch, the amount of recent \
-                    data that compaction skips, and the amount of data waiting to be uploaded to tiered storage"),
+            Partly("there are no segment files. Instead, this setting limits the batch size and the amount of recent \
+                    data left uncompacted. It also limits how much data waits to be uploaded to tiered storage"),
             "The maximum size of a log segment.";
         "log.roll.ms" log_roll_ms: Option<i64> = null, Any, ClusterWide,
-            Partly("there are no segment files; records expire in groups, and this setting limits the time span of \
-                    each group"),
+            Partly("there are no segment files; records expire one offset range at a time, and this setting limits the \
+                    time that a range spans"),
             "The age at which a log segment is rolled. Defaults to log.roll.hours.";
         "log.roll.hours" log_roll_hours: i32 = "168", AtLeast(1), ReadOnly,
-            Partly("there are no segment files; records expire in groups, and this setting limits the time span of \
-                    each group"),
+            Partly("there are no segment files; records expire one offset range at a time, and this setting limits the \
+                    time that a range spans"),
             "The age at which a log segment is rolled, in hours.";
         "log.roll.jitter.ms" log_roll_jitter_ms: Option<i64> = null, Any, ClusterWide, Ignored(NO_SEGMENTS),
             "The maximum random jitter applied to the segment roll time. Defaults to log.roll.jitter.hours.";
@@ -664,16 +661,16 @@ settings! {
             "The timeout for requests between a broker and the controller.";
         "fetch.purgatory.purge.interval.requests" fetch_purgatory_purge_interval_requests: i32 = "1000", Any,
             ReadOnly, Ignored(NO_PURGATORY),
-            "The number of completed fetch requests between purges of the purgatory.";
+            "The purge interval of the fetch request purgatory, in number of requests.";
         "producer.purgatory.purge.interval.requests" producer_purgatory_purge_interval_requests: i32 = "1000", Any,
             ReadOnly, Ignored(NO_PURGATORY),
-            "The number of completed produce requests between purges of the purgatory.";
+            "The purge interval of the produce request purgatory, in number of requests.";
         "delete.records.purgatory.purge.interval.requests"
             delete_records_purgatory_purge_interval_requests: i32 = "1", Any, ReadOnly, Ignored(NO_PURGATORY),
-            "The number of completed DeleteRecords requests between purges of the purgatory.";
+            "The purge interval of the DeleteRecords request purgatory, in number of requests.";
         "follower.fetch.last.tiered.offset.enable" follower_fetch_last_tiered_offset_enable: bool = "false", Any,
             ClusterWide, Yes,
-            "Whether a new follower starts replicating after the last offset in tiered storage.";
+            "Whether a new follower skips the records that are already in tiered storage.";
         hidden "leader.replication.throttled.rate" leader_replication_throttled_rate: i64 = "9223372036854775807",
             AtLeast(0), ClusterWide, Yes,
             "The rate limit for throttled replication from this broker, in bytes per second.";
@@ -692,8 +689,8 @@ settings! {
         "offsets.topic.num.partitions" offsets_topic_num_partitions: i32 = "50", AtLeast(1), ReadOnly, Yes,
             "The partition count of __consumer_offsets.";
         "offsets.topic.segment.bytes" offsets_topic_segment_bytes: i32 = "104857600", AtLeast(1), ReadOnly,
-            Partly("there are no segment files; this setting instead limits the size of a batch and the amount of \
-                    recent data that compaction skips"),
+            Partly("there are no segment files. Instead, this setting limits the batch size and the amount of recent \
+                    data left uncompacted"),
             "The segment size of __consumer_offsets.";
         "offsets.topic.compression.codec" offsets_topic_compression_codec: i32 = "0", Between(0, 4), ReadOnly, Yes,
             "The compression codec of __consumer_offsets: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd). A \
@@ -722,8 +719,8 @@ settings! {
         "group.coordinator.rebalance.protocols"
             group_coordinator_rebalance_protocols: Vec<String> = "classic,consumer,streams",
             NonEmptyListOf(GROUP_TYPES), ReadOnly, Yes,
-            "The enabled group types. `classic` and `share` are always enabled, even if they are not listed. The other \
-             types also depend on the group.version and streams.version features.";
+            "The enabled group types. `classic` and `share` are always enabled. `consumer` also requires the \
+             group.version feature, and `streams` requires streams.version.";
         "group.coordinator.threads" group_coordinator_threads: i32 = "4", AtLeast(1), ReadOnly, Ignored(THREADS),
             "The number of group coordinator threads.";
         "group.coordinator.background.threads" group_coordinator_background_threads: i32 = "2", AtLeast(1), ReadOnly,
@@ -761,8 +758,7 @@ settings! {
             "The server-side assignors available to consumer groups. The first is the default.";
         "group.consumer.migration.policy" group_consumer_migration_policy: String = "bidirectional",
             OneOfAnyCase(MIGRATIONS), ReadOnly, Yes,
-            "The directions in which a group can be converted between protocols. An upgrade converts a classic group \
-             to the consumer protocol, and a downgrade converts it back.";
+            "Whether groups can be upgraded from the classic protocol to the consumer protocol, downgraded, or both.";
         "group.consumer.assignment.interval.ms" group_consumer_assignment_interval_ms: i32 = "1000", AtLeast(0),
             ClusterWide, Yes,
             "The minimum time between assignment computations for a consumer group.";
@@ -864,11 +860,11 @@ settings! {
             "The highest delivery count limit that can be configured for a share group.";
         "group.share.min.partition.max.record.locks"
             group_share_min_partition_max_record_locks: i32 = "100", Between(100, 2000), ReadOnly, Yes,
-            "The lowest per-partition record lock limit that can be configured for a share group.";
+            "The lowest value that a share group can set for share.partition.max.record.locks.";
         "group.share.max.partition.max.record.locks"
             group_share_max_partition_max_record_locks: i32 = "4000", Between(2000, 10000),
             ReadOnly, Yes,
-            "The highest per-partition record lock limit that can be configured for a share group.";
+            "The highest value that a share group can set for share.partition.max.record.locks.";
         "group.streams.min.session.timeout.ms"
             group_streams_min_session_timeout_ms: i32 = "45000", AtLeast(1), ReadOnly, Yes,
             "The minimum session timeout that can be configured for a streams group.";
@@ -907,7 +903,7 @@ settings! {
             "The interval at which members of a streams group report the restore progress of their tasks.";
         hidden "group.streams.min.task.offset.interval.ms"
             group_streams_min_task_offset_interval_ms: i32 = "15000", AtLeast(1), ReadOnly, Yes,
-            "The minimum task offset reporting interval that can be configured for a streams group.";
+            "The lowest value that a streams group can set for streams.task.offset.interval.ms.";
         hidden "group.streams.num.warmup.replicas"
             group_streams_num_warmup_replicas: i32 = "2", AtLeast(0), ReadOnly, Ignored(NO_WARMUP),
             "The maximum number of warm-up tasks in a streams group.";
@@ -919,7 +915,7 @@ settings! {
             "The maximum lag, in offsets, at which a task is considered caught up.";
         hidden "share.coordinator.cold.partition.snapshot.interval.ms"
             share_coordinator_cold_partition_snapshot_interval_ms: i32 = "300000", AtLeast(1), ReadOnly, Yes,
-            "The interval at which the state of an idle share partition is snapshotted again.";
+            "The interval between state snapshots of an idle share partition.";
         hidden "share.coordinator.state.topic.prune.interval.ms"
             share_coordinator_state_topic_prune_interval_ms: i32 = "300000", AtLeast(1), ReadOnly, Yes,
             "The interval at which superseded records are deleted from __share_group_state.";
@@ -947,7 +943,7 @@ settings! {
             "How long the share coordinator waits for a write to complete.";
         "share.fetch.purgatory.purge.interval.requests"
             share_fetch_purgatory_purge_interval_requests: i32 = "1000", Any, ReadOnly, Ignored(NO_PURGATORY),
-            "The number of completed share fetch requests between purges of the purgatory.";
+            "The purge interval of the share fetch request purgatory, in number of requests.";
     }
     section "Transactions" {
         "transaction.state.log.replication.factor" transaction_state_log_replication_factor: i16 = "3", AtLeast(1),
@@ -975,7 +971,7 @@ settings! {
         "transaction.abort.timed.out.transaction.cleanup.interval.ms"
             transaction_abort_timed_out_transaction_cleanup_interval_ms: i32 = "10000", AtLeast(1), ReadOnly,
             Yes,
-            "The interval between checks for timed-out transactions to abort.";
+            "The interval at which timed-out transactions are aborted.";
         "transaction.remove.expired.transaction.cleanup.interval.ms"
             transaction_remove_expired_transaction_cleanup_interval_ms: i32 = "3600000", AtLeast(1), ReadOnly,
             Yes,
@@ -998,7 +994,8 @@ settings! {
              error.";
         "add.partitions.to.txn.retry.backoff.max.ms" add_partitions_to_txn_retry_backoff_max_ms: i32 = "100",
             AtLeast(0), ReadOnly, Yes,
-            "The total time spent retrying to add a partition to a transaction after a CONCURRENT_TRANSACTIONS error.";
+            "How long the broker keeps trying to add a partition to a transaction after a CONCURRENT_TRANSACTIONS \
+             error.";
     }
     section "Security" {
         "authorizer.class.name" authorizer_class_name: String = "", Any, ReadOnly, Partly(OF_KAFKA),
@@ -1114,10 +1111,10 @@ settings! {
         "quota.window.size.seconds" quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly, Yes,
             "The length of each sample window for client quotas.";
         "replication.quota.window.num" replication_quota_window_num: i32 = "11", AtLeast(1), ReadOnly,
-            Ignored("the rate is always measured over 11 one-second windows"),
+            Ignored("the rate is always measured with Kafka's default of 11 one-second windows"),
             "The number of sample windows used to measure replication quotas.";
         "replication.quota.window.size.seconds" replication_quota_window_size_seconds: i32 = "1", AtLeast(1),
-            ReadOnly, Ignored("the rate is always measured over 11 one-second windows"),
+            ReadOnly, Ignored("the rate is always measured with Kafka's default of 11 one-second windows"),
             "The length of each sample window for replication quotas.";
         "controller.quota.window.num" controller_quota_window_num: i32 = "11", AtLeast(1), ReadOnly, Yes,
             "The number of sample windows used to measure controller mutation quotas.";
@@ -1139,8 +1136,8 @@ settings! {
         "telemetry.max.bytes" telemetry_max_bytes: i32 = "1048576", AtLeast(1), ReadOnly, Yes,
             "The maximum size of the metrics that a client can push in one request.";
         "metadata.log.dir" metadata_log_dir: Option<String> = null, Any, ReadOnly,
-            Ignored("metadata is stored in the directory that was listed first in log.dirs when the node first \
-                     started"),
+            Ignored("metadata is stored in the first directory of log.dirs, and stays there if you reorder the list \
+                     later"),
             "The directory for the cluster metadata log.";
         "metadata.log.segment.bytes" metadata_log_segment_bytes: i32 = "1073741824", AtLeast(8388608), ReadOnly,
             Ignored(NO_SEGMENTS),
@@ -1164,7 +1161,7 @@ settings! {
             Ignored("an idle controller does not write records"),
             "The interval at which an idle controller writes a no-op record.";
         "remote.log.storage.system.enable" remote_log_storage_system_enable: bool = "false", Any, ReadOnly,
-            Ignored("tiered storage is enabled by ottla.tier.url, and this setting only reports whether it is enabled"),
+            Ignored("this setting only reports whether tiered storage is enabled; to enable it, set ottla.tier.url"),
             "Whether tiered storage is enabled on the broker.";
         "log.local.retention.ms" log_local_retention_ms: i64 = "-2", AtLeast(-2), ClusterWide, Yes,
             "How long records stay on local disk in a tiered topic. -2 uses log.retention.ms.";
@@ -1176,8 +1173,8 @@ settings! {
             "The age at which records are uploaded to tiered storage. -1 uses log.local.retention.ms.";
         "log.remote.copy.lag.bytes" log_remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
-            "How many bytes of newer data must be written to a partition before a record is uploaded to tiered \
-             storage. -1 uses log.local.retention.bytes.";
+            "How far a record must be behind the end of the log, in bytes, before it is uploaded to tiered storage. -1 \
+             uses log.local.retention.bytes.";
         "remote.log.storage.manager.class.name" remote_log_storage_manager_class_name: Option<String> = null, Any,
             ReadOnly, Ignored(TIER_OWN),
             "The Java class of the remote storage plugin.";
@@ -1304,7 +1301,7 @@ settings! {
             "The timeout for reading a response from the identity provider.";
         "sasl.login.refresh.buffer.seconds"
             sasl_login_refresh_buffer_seconds: i16 = "300", Any, PerBroker, Ignored(BY_FACTOR),
-            "How long before its expiry a credential must be refreshed.";
+            "The minimum time between a credential's refresh and its expiry.";
         "sasl.login.refresh.min.period.seconds"
             sasl_login_refresh_min_period_seconds: i16 = "60", Any, PerBroker, Ignored(BY_FACTOR),
             "The minimum time between credential refreshes.";
@@ -1410,28 +1407,28 @@ settings! {
     }
     section "Ottla-specific settings" {
         "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, ClusterWide, Yes,
-            "Whether replicas acknowledge a record as soon as it is in memory, as Kafka does, instead of waiting until \
-             it is synced to disk. The record can be lost if all replicas crash. Transactions, compacted topics and \
-             internal topics always wait for the sync. Every controller must run a version that supports this setting \
-             before you enable it.";
+            "Whether replicas acknowledge records before syncing them to disk, as Kafka does. If true, acknowledged \
+             records can be lost if all replicas crash. Writes in transactions, to compacted topics and to internal \
+             topics are always synced first. Before you enable this setting, upgrade every controller to a version \
+             that supports it.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
-            "Whether the broker rewrites stored batches so that each partition's data is contiguous on disk. The \
-             rewrite uses spare disk bandwidth. It speeds up reading one partition on a broker that hosts many. \
-             Batches smaller than 4 KiB are rewritten even if this setting is false.";
+            "Whether the broker uses spare disk bandwidth to speed up later reads. Ottla writes all partitions to \
+             shared files. If true, it later rewrites the files so that each partition's batches are stored together. \
+             If false, it rewrites only badly fragmented files, whose fragments average under 4 KiB.";
         "ottla.authorizer.log.rate.max" ottla_authorizer_log_rate_max: i32 = "100", AtLeast(1), ReadOnly, Yes,
-            "The maximum number of authorization denials logged per second. Further denials are not logged, but the \
-             next log line reports their number.";
+            "The maximum number of authorization denials logged per second. The next log line reports how many denials \
+             were omitted.";
         "ottla.direct.io" ottla_direct_io: bool = "true", Any, ReadOnly, Yes,
-            "Whether batches are read and written with direct I/O, bypassing the page cache. Disabling it increases \
-             CPU and system memory usage.";
+            "Whether batches are read and written with direct I/O, bypassing the page cache. Disabling direct I/O \
+             increases CPU and system memory usage.";
         "ottla.disk.reserve.bytes" ottla_disk_reserve_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
             "The free space to reserve on each data directory's volume. When free space drops below this value, \
              produce requests are rejected with a retriable error. 0 disables the reserve. -1 means 1 GiB or 5% of the \
              volume, whichever is less.";
         "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
-            "The percentage of unused memory that each of the broker's caches can borrow to serve lagging consumers. \
-             Borrowed memory comes on top of the cache's configured size, and is released when it is needed elsewhere. \
-             Container memory limits are respected.";
+            "The percentage of unused memory that each cache can borrow, beyond its configured size, to serve lagging \
+             consumers. A cache returns the memory when it is needed elsewhere, and stays within the container's \
+             memory limit.";
         "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
             "Whether the broker preallocates up to 1 MiB of a data file by writing zeros, so that small writes can be \
              synced without extending the file. Preallocation lowers median latency but raises 99th percentile \
@@ -1442,30 +1439,30 @@ settings! {
              MiB.";
         "ottla.memory.bytes" ottla_memory_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
             "The broker's memory limit, shared by requests, responses, caches and compaction. The minimum is 128 MiB. \
-             -1 uses the memory limit of the host or container. A higher value is reduced to that limit.";
+             The maximum is the memory available to the host or container, and larger values are capped. -1 selects \
+             the maximum.";
         "ottla.metrics.listener" ottla_metrics_listener: String = "127.0.0.1:9404",
             Custom { check: rules::metrics_listener, allowed: "{host}:{port}, or empty" }, ReadOnly, Yes,
             "The address on which metrics are served over HTTP. An empty value disables the endpoint.";
         "ottla.old.request.versions.enable" ottla_old_request_versions_enable: bool = "false", Any, ClusterWide, Yes,
-            "Whether the broker accepts the old API versions that were removed in Kafka 4.0. Some old clients need \
-             these versions, for example sarama 1.38 with its default configuration. This setting does not affect \
-             Produce and Fetch requests.";
+            "Whether the broker accepts the API versions that Kafka 4.0 removed, for APIs other than Produce and \
+             Fetch. Some old clients need these versions, such as sarama 1.38 with its default configuration.";
         "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
             "The size of the cache for batches read from disk, shared by lagging consumers. The cache can grow beyond \
              this size by borrowing unused memory.";
         "ottla.reclaim.delay.max.ms" ottla_reclaim_delay_max_ms: i64 = "86400000", AtLeast(0), ClusterWide, Yes,
-            "The maximum time that records remain in the broker's long-term data files after they are deleted or \
-             compacted away. Most records are removed within minutes. Removing records means rewriting the rest of \
-             their file, so a lower value causes more disk writes.";
+            "The maximum time that deleted or compacted records remain in the broker's data files. Most are removed \
+             within minutes. To remove records, the broker must rewrite their file, so a lower value causes more disk \
+             writes.";
         "ottla.sasl.oauthbearer.groups.claim" ottla_sasl_oauthbearer_groups_claim: Option<String> = null, Any,
             ReadOnly, Yes,
             "The token claim that lists the user's groups, such as `groups` or `realm_access.roles`. ACLs refer to \
              these groups as `Group:name`. If not set, clients belong to no groups.";
         "ottla.seal.delay.ms" ottla_seal_delay_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The maximum time before new batches are moved into long-term data files, where they are grouped by \
-             partition. The broker normally moves batches sooner, while they are still in memory. With a value above \
-             one minute, the broker waits for the full delay. Each partition's data is then more contiguous, but the \
-             broker must read every batch back from disk to move it.";
+            "How long new batches can stay in arrival order on disk before the broker regroups them by partition. With \
+             a value of up to one minute, the broker normally regroups them early, from memory. With a higher value, \
+             it waits for the full delay and rereads them from disk. This costs extra reads, but keeps more of each \
+             partition's data together.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
             Ignored("requests are read as soon as they arrive"),
             "How long a producer's requests can accumulate in the socket before they are read.";
@@ -1473,21 +1470,19 @@ settings! {
             "Whether records are synced to disk before they are acknowledged. If false, writes are faster, but \
              acknowledged records can be lost if a machine crashes.";
         "ottla.tail.cache.bytes" ottla_tail_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
-            "The size of the cache for recently appended batches. This cache serves consumers near the end of the log. \
-             It shrinks when consumers keep up. When a consumer falls behind, the cache can grow beyond this size by \
-             borrowing unused memory.";
+            "The size of the cache for recently appended batches, which serves consumers near the end of the log. The \
+             cache uses less memory while consumers keep up, and can borrow unused memory when they fall behind.";
         "ottla.confirmed.directory.id" ottla_confirmed_directory_id: Option<String> = null,
             Custom { check: rules::confirmed_directory, allowed: "any, none, or a directory ID" }, ReadOnly, Yes,
-            "Confirms that a voter in a static quorum may rejoin with an empty metadata directory, for example after a \
-             disk replacement. The value is the new directory's ID, `any` (allow every empty directory) or `none` \
-             (allow no empty directory). By default, a directory is allowed if it was formatted with `storage format`. \
-             The container image formats empty volumes automatically, so it sets `none` to keep them from rejoining \
-             unconfirmed.";
+            "Allows a controller in a static quorum to rejoin with an empty metadata directory, such as after a disk \
+             replacement. Set it to the new directory's ID, or to `any` or `none`. If not set, any directory formatted \
+             with `storage format` is allowed. The container image sets `none`, because it formats every empty volume \
+             automatically.";
         "ottla.initial.controllers" ottla_initial_controllers: Vec<String> = "",
             Custom { check: rules::voters, allowed: "{id}@{host}:{port},..." }, ReadOnly, Yes,
             "The initial voters of a dynamic quorum, as an alternative to `storage format --initial-controllers`. The \
-             quorum is created when all of these voters are running and all of them have empty metadata directories. \
-             Once the quorum exists, a node that starts with an empty directory joins as an observer.";
+             quorum is created once all of these voters have started with empty metadata directories. Once the quorum \
+             exists, a node that starts with an empty directory joins as an observer.";
         "ottla.unclean.start.enable" ottla_unclean_start_enable: bool = "false", Any, ReadOnly, Yes,
             "Whether a broker starts even if some of its data is missing, such as a data directory or part of the \
              metadata. If true, the broker serves the remaining data and deletes nothing. If false, startup fails with \
@@ -1503,23 +1498,23 @@ settings! {
             "Whether the controller continuously balances replicas and leaders. Balancing moves replicas onto new \
              brokers and off full disks, and replaces the replicas of lost brokers.";
         "ottla.balance.once" ottla_balance_once: bool = "false", Any, ClusterWide, Yes,
-            "Set to true by `ottla balance` to rebalance the cluster once, and removed when the rebalancing completes. \
-             This setting is not allowed in the configuration file.";
+            "Whether a one-time rebalancing is in progress. `ottla balance` sets this value, and it is removed when \
+             the rebalancing completes. You cannot set it in the configuration file.";
         "ottla.balance.once.replication.factor" ottla_balance_once_replication_factor: i16 = "1", AtLeast(1),
             ClusterWide, Yes,
-            "The minimum replication factor that a one-time rebalancing (ottla.balance.once) establishes. Partitions \
-             with fewer replicas receive additional ones. This setting is removed when the rebalancing completes.";
+            "During a one-time rebalancing (ottla.balance.once), replicas are added until every partition has at least \
+             this replication factor. This setting is removed when the rebalancing completes.";
         "ottla.balance.moves.max" ottla_balance_moves_max: i32 = "10", Between(1, 1000), ClusterWide, Yes,
             "The maximum number of reassignments that the controller runs concurrently across the cluster.";
         "ottla.balance.throttle.bytes.per.second" ottla_balance_throttle_bytes_per_second: i64 = "52428800",
             AtLeast(1), ClusterWide, Yes,
-            "The rate limit for the replica reassignments that drain or balance brokers. The limit applies separately \
-             to the data that each broker sends and receives. Records produced to a partition during its reassignment \
-             do not count against this limit.";
+            "The rate limit for the replica reassignments that drain or balance brokers. The limit is per broker and \
+             per direction (incoming and outgoing). Records produced to a partition during its reassignment do not \
+             count against this limit.";
         "ottla.balance.disk.percent.max" ottla_balance_disk_percent_max: i32 = "85", Between(10, 100), ClusterWide, Yes,
-            "The maximum disk usage of a broker, as a percentage of its capacity (the size of its replicas plus its \
-             free space). Automatic reassignments never fill a broker beyond this limit. If a broker is above the \
-             limit, balancing moves replicas off it.";
+            "The maximum disk usage of a broker, in percent. Automatic reassignments never fill a broker beyond this \
+             limit, and balancing moves replicas off any broker that exceeds it. 100% is the size of the broker's \
+             replicas plus its free space.";
         "ottla.balance.broker.gone.ms" ottla_balance_broker_gone_ms: i64 = "1800000", AtLeast(0), ClusterWide, Yes,
             "How long a broker can be down before balancing treats it as lost and recreates its replicas on other \
              brokers. Until then, reassignments wait for the broker to return.";
@@ -1540,7 +1535,7 @@ settings! {
              certificates are used.";
         "ottla.tier.credentials" ottla_tier_credentials: Option<String> = null,
             OneOf(&["keys", "environment", "file", "web-identity", "container", "instance"]), ReadOnly, Yes,
-            "Where the broker gets its credentials for the object store. Only the specified source is tried. This \
+            "The source of the broker's object store credentials. The broker does not fall back to other sources. This \
              setting is not needed if ottla.tier.url is a local directory.";
         "ottla.tier.access.key.id" ottla_tier_access_key_id: String = "", Any, ReadOnly, Yes,
             "The S3 access key ID. Used with ottla.tier.credentials=keys.";
@@ -1554,8 +1549,8 @@ settings! {
             "The path to the credentials file. It is read for every request, so credentials can be rotated without a \
              restart. Used with ottla.tier.credentials=file.";
         "ottla.tier.credentials.endpoint" ottla_tier_credentials_endpoint: String = "", Any, ReadOnly, Yes,
-            "A custom endpoint from which object store credentials are obtained: the token service if \
-             ottla.tier.credentials=web-identity, or the instance metadata service if ottla.tier.credentials=instance.";
+            "A custom endpoint for obtaining object store credentials. With ottla.tier.credentials=web-identity, this \
+             is the token service. With ottla.tier.credentials=instance, it is the instance metadata service.";
         "ottla.tier.copy.compacted" ottla_tier_copy_compacted: bool = "true", Any, ClusterWide, Yes,
             "Whether compacted topics are copied to tiered storage. The copies are used only to restore a cluster. \
              Internal topics are always copied.";
@@ -1568,22 +1563,22 @@ settings! {
              complete.";
         "ottla.tier.take.over" ottla_tier_take_over: i64 = "-1", AtLeast(-1), ClusterWide, Yes,
             "Lets this cluster take over a tiered storage location that another cluster owns. Use this setting only if \
-             the other cluster is permanently shut down. Set it to the owner's generation number, which the broker \
-             logs when it finds the location in use. -1 disables takeover.";
+             the other cluster is permanently shut down. The value is the generation number that identifies the \
+             current owner; the broker logs this number. -1 disables takeover.";
     }
     section "Encryption at rest" {
         "ottla.encryption.root.key" ottla_encryption_root_key: Option<Password> = null, Any, ReadOnly, Yes,
             "Where the node reads the root key for encryption at rest: file:PATH, env:NAME or command:COMMAND. Setting \
              a root key encrypts the metadata and internal topics. From then on, the node cannot start without the \
-             key. If the source contains several keys, the first is the current one.";
+             key. If several keys are supplied, the first is the current key.";
         "ottla.encryption.key.ring" ottla_encryption_key_ring: String = "", Any, ReadOnly, Yes,
             "The path to this node's key ring, the file that holds its encryption keys. The key ring is itself \
-             encrypted with the root key. The default is `key-ring` in the data directory that holds the metadata. A \
-             backup does not include the key ring, but you need the key ring to read the backup.";
+             encrypted with the root key. The default is `key-ring` in the data directory that holds the metadata. \
+             Back up the key ring separately: backups do not include it and cannot be read without it.";
         "ottla.encrypt" ottla_encrypt: bool = "false", Any, ClusterWide, Yes,
-            "Whether topics are encrypted by default. A topic that is encrypted by this default gets its own \
-             ottla.encrypt=true setting, so it stays encrypted if you later change the default. Requires \
-             ottla.encryption.root.key on every node.";
+            "Whether topics are encrypted by default. If true, ottla.encrypt=true is saved on each affected topic, so \
+             the topic stays encrypted if you later change the default. Requires ottla.encryption.root.key on every \
+             node.";
     }
     section "Mirrors" {
         hidden "mirror.metadata.refresh.interval.ms" mirror_metadata_refresh_interval_ms: i64 = "5000", AtLeast(100),
@@ -1596,8 +1591,8 @@ settings! {
             AtLeast(1), ClusterWide, Yes,
             "The maximum rate at which a broker fetches for each mirror, in bytes per second.";
         "ottla.mirror.stop.quiet.ms" ottla_mirror_stop_quiet_ms: i64 = "1000", AtLeast(0), ClusterWide, Yes,
-            "How long the source cluster's end offsets must stay unchanged during a mirror's cutover before the mirror \
-             concludes that producers have stopped.";
+            "During a cutover, a mirror waits for producers to stop writing to the source cluster. They are considered \
+             stopped once the end offsets have not changed for this period.";
     }
     section "Console" {
         "ottla.console.listener" ottla_console_listener: String = "127.0.0.1:9480", WEB_ADDRESS, ReadOnly, Yes,
@@ -1608,8 +1603,8 @@ settings! {
             "The external URL of the console behind a reverse proxy, including the path, such as \
              `https://ops.example.com/kafka`.";
         "ottla.console.anonymous.enable" ottla_console_anonymous_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether the console may accept unauthenticated users on any address. If false, it accepts them only on a \
-             loopback address, or on an address where a Kafka listener also accepts unauthenticated clients.";
+            "Whether the console can run without authentication on any address. If false, it can do so only on a \
+             loopback address or on the address of an unauthenticated Kafka listener.";
         "ottla.console.session.timeout.ms" ottla_console_session_timeout_ms: i32 = "43200000", AtLeast(1000),
             ReadOnly, Yes,
             "The maximum lifetime of a console login session.";
@@ -1640,8 +1635,7 @@ settings! {
             "Whether the mode of the registry or of a subject can be changed through the /mode endpoint.";
         "ottla.registry.group.id" ottla_registry_group_id: String = "schema-registry", Any, ReadOnly, Yes,
             "The group ID that an external schema registry, such as Confluent's, uses for leader election. While this \
-             group has members, Ottla assumes that the external registry is running, and its own registry is \
-             read-only.";
+             group has members, Ottla's built-in registry is read-only, so that only one registry writes schemas.";
         "ottla.registry.timeout.ms" ottla_registry_timeout_ms: i32 = "10000", AtLeast(1), ReadOnly, Yes,
             "How long a registry request waits for the leader of the schemas topic.";
         "ottla.registry.versions.max" ottla_registry_versions_max: i64 = "1000000", AtLeast(0), ReadOnly, Yes,
@@ -1649,16 +1643,16 @@ settings! {
         "ottla.registry.bytes.max" ottla_registry_bytes_max: i64 = "268435456", AtLeast(0), ReadOnly, Yes,
             "The maximum total size of the registry's schemas and settings. Every node keeps all of them in memory.";
         "ottla.registry.work.steps.max" ottla_registry_work_steps_max: i64 = "20000000", AtLeast(1), ReadOnly, Yes,
-            "Limits the CPU time spent on parsing one schema, checking its compatibility, or converting one record. \
-             The limit is a number of processing steps; ten million steps take about one second.";
+            "The maximum number of processing steps for one operation: parsing a schema, checking its compatibility, \
+             or converting a record. Ten million steps take about one second of CPU time.";
         "ottla.rest.listener" ottla_rest_listener: String = "", WEB_ADDRESS, ReadOnly, Yes,
             "The address that the REST proxy listens on, typically with port 8082. An empty value disables the proxy.";
         "ottla.rest.consumer.instance.timeout.ms" ottla_rest_consumer_instance_timeout_ms: i32 = "300000", AtLeast(1),
             ReadOnly, Yes,
             "How long a REST proxy consumer instance can be idle before it is deleted.";
         "ottla.rest.consumer.instances.max" ottla_rest_consumer_instances_max: i32 = "1250", AtLeast(0), ReadOnly, Yes,
-            "The maximum number of REST proxy consumer instances on this node. No authenticated principal can use more \
-             than 80% of this limit.";
+            "The maximum number of REST proxy consumer instances on this node. A single authenticated principal can \
+             use at most 80% of this limit.";
         "ottla.rest.consumer.request.bytes.max" ottla_rest_consumer_request_bytes_max: i32 = "67108864", AtLeast(1),
             ReadOnly, Yes,
             "The maximum total size of the keys and values returned by one consume request.";
@@ -1666,9 +1660,9 @@ settings! {
             ReadOnly, Yes,
             "The maximum time that a consume request waits for records.";
         "ottla.http.allowed.hosts" ottla_http_allowed_hosts: Vec<String> = "", Any, ReadOnly, Yes,
-            "Additional hostnames under which browsers and local clients can reach the console, schema registry and \
-             REST proxy. `*` allows all hostnames. You do not need to list IP addresses, advertised hostnames, or \
-             private names such as those ending in `.local` or `.internal`.";
+            "Additional hostnames that browsers and local clients may use for the console, schema registry and REST \
+             proxy. IP addresses, advertised hostnames and private names (such as `*.local` or `*.internal`) are \
+             always allowed. `*` allows all hostnames.";
         "ottla.http.login.listeners" ottla_http_login_listeners: Vec<String> = "", Any, ReadOnly, Yes,
             "The Kafka listeners whose authentication and TLS settings apply to the console, schema registry and REST \
              proxy. If empty, all client listeners are used.";
@@ -1767,10 +1761,10 @@ settings! {
             "Whether a mirror truncates its copy of a partition when the source cluster has lost records. If false, \
              mirroring of the affected partition fails.";
         hidden "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, PerTopic, Yes,
-            "Whether replicas acknowledge a record as soon as it is in memory, as Kafka does, instead of waiting until \
-             it is synced to disk. The record can be lost if all replicas crash. Transactions, compacted topics and \
-             internal topics always wait for the sync. Every controller must run a version that supports this setting \
-             before you enable it.",
+            "Whether replicas acknowledge records before syncing them to disk, as Kafka does. If true, acknowledged \
+             records can be lost if all replicas crash. Writes in transactions, to compacted topics and to internal \
+             topics are always synced first. Before you enable this setting, upgrade every controller to a version \
+             that supports it.",
             from &[("ottla.ack.from.memory", 1)];
         hidden "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1),
             PerTopic, Yes,
@@ -1780,8 +1774,8 @@ settings! {
         "preallocate" preallocate: bool = "false", Any, PerTopic, Ignored(NO_SEGMENTS),
             "Whether segment files are preallocated to their full size.", from &[("log.preallocate", 1)];
         "remote.copy.lag.bytes" remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), PerTopic, Yes,
-            "How many bytes of newer data must be written to a partition before a record is uploaded to tiered \
-             storage. -1 uses local.retention.bytes.",
+            "How far a record must be behind the end of the log, in bytes, before it is uploaded to tiered storage. -1 \
+             uses local.retention.bytes.",
             from &[("log.remote.copy.lag.bytes", 1)];
         "remote.copy.lag.ms" remote_copy_lag_ms: i64 = "0", AtLeast(-1), PerTopic, Yes,
             "The age at which records are uploaded to tiered storage. -1 uses local.retention.ms.",
@@ -1800,8 +1794,8 @@ settings! {
             "How long records are retained before they are deleted. -1 means no time limit.",
             from &[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)];
         "segment.bytes" segment_bytes: i32 = "1073741824", AtLeast(1048576), PerTopic,
-            Partly("there are no segment files; this setting instead limits the size of a batch, the amount of recent \
-                    data that compaction skips, and the size of each offset range uploaded to tiered storage"),
+            Partly("there are no segment files. Instead, this setting limits the batch size and the amount of recent \
+                    data left uncompacted. It also limits the size of a partition's uploads to tiered storage"),
             "The maximum size of a log segment.", from &[("log.segment.bytes", 1)];
         "segment.index.bytes" segment_index_bytes: i32 = "10485760", AtLeast(4), PerTopic, Partly(SMALL_INDEX),
             "The maximum size of a segment's offset index.", from &[("log.index.size.max.bytes", 1)];
@@ -1809,9 +1803,9 @@ settings! {
             "The maximum random jitter applied to the segment roll time.",
             from &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)];
         "segment.ms" segment_ms: i64 = "604800000", AtLeast(1), PerTopic,
-            Partly("there are no segment files; records expire in groups, and this setting limits the time span of \
-                    each group. It also limits how long new records wait to be compacted or uploaded to tiered \
-                    storage"),
+            Partly("there are no segment files; records expire one offset range at a time, and this setting limits the \
+                    time that a range spans. The setting also limits how long new records wait to be compacted or \
+                    uploaded to tiered storage"),
             "The age at which a log segment is rolled.", from &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)];
         "unclean.leader.election.enable" unclean_leader_election_enable: bool = "false", Any, PerTopic,
             Yes,
@@ -1821,8 +1815,8 @@ settings! {
     }
     section "Tiered topics" {
         hidden "ottla.tier.fetch.back" ottla_tier_fetch_back: bool = "false", Any, PerTopic, Yes,
-            "Whether every replica downloads the records that exist only in tiered storage. Once the download \
-             completes, you can set remote.storage.enable=false without losing data.";
+            "Whether the topic's records are copied from tiered storage back to the local disk of every replica. Once \
+             the download completes, you can set remote.storage.enable=false without losing data.";
     }
     section "Encrypted topics" {
         hidden "ottla.encrypt" ottla_encrypt: bool = "false", Any, PerTopic, Yes,
@@ -1903,7 +1897,7 @@ settings! {
         "share.auto.offset.reset" share_auto_offset_reset: String = "latest", AUTO_OFFSET_RESET, PerGroup,
             Yes,
             "Where a share group starts when it first reads a partition: at the earliest offset, at the latest offset, \
-             or at a time that lies a given duration in the past.";
+             or a given duration before the current time.";
         "share.isolation.level" share_isolation_level: String = "read_uncommitted", OneOf(ISOLATIONS), PerGroup,
             Yes,
             "The isolation level of the share group. read_uncommitted also delivers records from open and aborted \

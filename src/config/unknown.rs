@@ -16,7 +16,10 @@ const FOREIGN: [(&str, &str); 12] = [
     ("rlmm.config.", "tiered storage metadata is part of the cluster metadata"),
     ("confluent.tier.", OWN_TIER),
     ("security.protocol", "it is a client setting; brokers use listener.security.protocol.map"),
-    ("cluster.id", "set a new cluster's ID with the CLUSTER_ID environment variable or `ottla storage format`"),
+    (
+        "cluster.id",
+        "to choose the ID of a new cluster, use the CLUSTER_ID environment variable or `ottla storage format`",
+    ),
     ("advertised.host.name", OLD_ADDRESS),
     ("advertised.port", OLD_ADDRESS),
     ("host.name", OLD_ADDRESS),

@@ -35,8 +35,8 @@ const ALERTS: &[AlertRow<&str>] = &[
          disk"),
     ("OttlaDiskFillsUp", "30m", "warning",
         r#"predict_linear(node_filesystem_avail_bytes{mountpoint="/var/lib/ottla"}[6h], 86400) < 0"#,
-        "The disk is predicted to fill up within a day. This rule requires node_exporter; set the mount point in the \
-         rule to the volume that holds `log.dirs`"),
+        "The disk is predicted to fill up within a day. This rule requires node_exporter. Edit the rule's `mountpoint` \
+         to match the volume that holds `log.dirs`"),
     ("OttlaSlowDisk", "10m", "warning",
         "histogram_quantile(0.99, rate(ottla_disk_sync_duration_seconds_bucket{JOB}[5m])) > 1",
         "The 99th percentile of disk sync latency exceeds one second, which delays producers. Check the disk"),
@@ -52,7 +52,8 @@ const ALERTS: &[AlertRow<&str>] = &[
         "A consumer group is falling behind. Check its consumers. If this lag is normal for the topic, adjust the \
          alert's threshold"),
     ("OttlaCompactionFailed", "0m", "warning", "kafka_log_logcleanermanager_uncleanable_partitions_count{JOB} > 0",
-        "Log compaction failed. Check the log for the partition and the cause; compaction is retried after a restart"),
+        "Log compaction failed. The broker's log names the partition and the cause; compaction is retried after a \
+         restart"),
     ("OttlaUnclaimedLogs", "10m", "warning", "ottla_unclaimed_partitions{JOB} > 0",
         "Data directories contain partitions that are not in the cluster metadata, for example after a restore from an \
          old backup. The data is kept"),

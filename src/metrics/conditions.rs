@@ -55,8 +55,8 @@ impl Condition {
         text: "a voter is not responding",
         sessions_unlogged: 3,
         alert: ("OttlaVoterSilent", "5m", "warning"),
-        cause: "The voter is down or unreachable, or its disk was replaced. The quorum is one failure closer to losing \
-                its majority",
+        cause: "The voter is down or unreachable, or its disk was replaced. Without this voter, the quorum tolerates \
+                fewer failures",
         solution: "Start the voter. In a dynamic quorum, you can remove it instead. Do not stop any other voter in the \
                    meantime",
     };
@@ -95,7 +95,7 @@ impl Condition {
         alert: ("OttlaDiskOnProbation", "5m", "warning"),
         cause: "The directory's replicas wait before they rejoin the ISR, so that an unreliable disk does not cause \
                 repeated leader changes. The wait doubles with each stall",
-        solution: "Wait. If the condition recurs, replace the disk",
+        solution: "Wait for the replicas to rejoin the ISR. If the disk stalls again, replace it",
     };
     pub const RECORDS_UNREADABLE: Condition = Condition {
         name: "records_unreadable",
@@ -113,8 +113,8 @@ impl Condition {
         text: "the index of a data directory is damaged",
         sessions_unlogged: 0,
         alert: ("OttlaIndexDamaged", "1m", "critical"),
-        cause: "The node restarts automatically to rebuild the index. The condition persists if the disk is too full \
-                for the rebuild. It also persists if a replica's log is lost and there is no leader to copy it from",
+        cause: "The node restarts automatically to rebuild the damaged index. If the condition persists, either the \
+                disk is too full for the rebuild, or a replica lost its log and has no leader to copy from",
         solution: "Free up disk space, or start the brokers that host the other replicas. See \"Damaged index\" in \
                    docs/operate/disk-faults.md",
     };
@@ -125,7 +125,8 @@ impl Condition {
         alert: ("OttlaReplicaDamaged", "10m", "warning"),
         cause: "A read or a background check found corrupt or missing data. The replica leaves the ISR, fetches the \
                 records from another replica, and rejoins",
-        solution: "Wait. If the condition persists, check that the disk has free space. If it recurs, replace the disk",
+        solution: "Wait for the repair. If it does not finish, check that the disk has free space. If more data is \
+                   damaged later, replace the disk",
     };
     pub const TASK_PANICKED: Condition = Condition {
         name: "task_panicked",
@@ -159,8 +160,8 @@ impl Condition {
         text: "SCRAM users specified at format time do not exist",
         sessions_unlogged: 1,
         alert: ("OttlaFormattedUsersMissing", "5m", "warning"),
-        cause: "The cluster uses only the `--add-scram` options of its first active controller, and that controller \
-                was formatted without these users",
+        cause: "A new cluster takes its SCRAM users from the first controller that becomes active. That controller was \
+                formatted without `--add-scram` for the missing users",
         solution: "Add the users with `kafka-configs`. If you do not need them, ignore the warning; it clears at the \
                    next restart",
     };
@@ -170,18 +171,18 @@ impl Condition {
         sessions_unlogged: 0,
         alert: ("OttlaMirrorLateRecords", "0m", "critical"),
         cause: "A producer is still writing to the old cluster. Its records are missing from this cluster",
-        solution: "Switch the producer to this cluster. Copy the missing records; `ottla cluster-mirrors --describe` \
-                   lists their offsets. Then delete the mirror with `--delete` to stop monitoring the source",
+        solution: "Switch the producer to this cluster. Then copy the missing records, whose offsets `ottla \
+                   cluster-mirrors --describe` lists. Finally, clear the condition by deleting the mirror with \
+                   `--delete`",
     };
     pub const MIRROR_FAILED: Condition = Condition {
         name: "mirror_failed",
         text: "a mirrored partition has failed",
         sessions_unlogged: 0,
         alert: ("OttlaMirrorFailed", "0m", "warning"),
-        cause: "Mirroring stopped because continuing would skip or discard records, or because the source topic was \
-                deleted",
-        solution: "Run `ottla cluster-mirrors --describe --failed` to see what would be lost. Use `--recover` to \
-                   accept the loss",
+        cause: "Mirroring stopped to avoid losing records, or because the source topic was deleted",
+        solution: "Run `ottla cluster-mirrors --describe --failed` to see what would be lost. To accept the loss and \
+                   resume mirroring, use `--recover`",
     };
     pub const MIRROR_SOURCE_SILENT: Condition = Condition {
         name: "mirror_source_silent",
@@ -190,21 +191,21 @@ impl Condition {
         alert: ("OttlaMirrorSourceSilent", "5m", "warning"),
         cause: "The source is down or unreachable, rejects the mirror's credentials, or denies access to a topic. The \
                 mirror is falling behind",
-        solution: "Fix the source; the mirror retries automatically. To change the mirror's credentials, use `ottla \
-                   cluster-mirrors --alter`. If the source is permanently lost, `--stop --force` makes the topics \
-                   writable",
+        solution: "Restore access to the source cluster; the mirror retries automatically. To change the mirror's \
+                   credentials, use `ottla cluster-mirrors --alter`. If the source is permanently lost, `--stop \
+                   --force` makes the topics writable",
     };
     pub const TIER_OTHER_OWNER: Condition = Condition {
         name: "tier_other_owner",
         text: "another cluster owns the tiered storage",
         sessions_unlogged: 0,
         alert: ("OttlaTierOtherOwner", "0m", "critical"),
-        cause: "Only one cluster at a time can write to the bucket, and this cluster is not the owner. That happens \
-                after a restore, or when two clusters have the same ID, as with a cloned cluster. This cluster cannot \
-                upload or delete objects, so records accumulate on its disks",
-        solution: "After a restore or recovery, wait for the step that `/health/ready` shows. If two clusters share \
-                   the bucket, shut one down permanently. To make this cluster the owner, set `ottla.tier.take.over` \
-                   to the generation number that `/health/ready` shows",
+        cause: "Only the cluster that owns the bucket can write to it. A cluster that was just restored or cloned, or \
+                that shares its ID with another, may not be the owner. Until this cluster owns the bucket, records \
+                accumulate on its disks",
+        solution: "After a restore or recovery, wait; `/health/ready` shows the progress. If two clusters share the \
+                   bucket, shut one down permanently. To make this cluster the owner, set `ottla.tier.take.over` to \
+                   the generation number that `/health/ready` shows",
     };
     pub const TIER_FAILS: Condition = Condition {
         name: "tier_fails",
@@ -241,8 +242,8 @@ impl Condition {
         text: "an erasure, re-encryption or key rotation job has not completed",
         sessions_unlogged: 0,
         alert: ("OttlaOrderOpen", "0m", "warning"),
-        cause: "The job started more than a day ago, but a broker or tiered storage still holds records or old keys \
-                that the job must remove",
+        cause: "The job has been running for more than a day. The records or old keys that it must remove are still on \
+                a broker or in tiered storage",
         solution: "Start the broker that the job is waiting for. If that broker will not return, unregister it and \
                    destroy its disks. If the job is waiting for tiered storage, restore access to the bucket",
     };
@@ -292,8 +293,8 @@ pub const MIRROR_INCOMPLETE: Condition = Condition {
     text: "a mirror is missing a topic, group offset or ACL from its source",
     sessions_unlogged: 3,
     alert: ("OttlaMirrorIncomplete", "5m", "warning"),
-    cause: "The mirror could not copy a topic, offset or ACL: creating it failed, or it conflicts with an existing \
-            one. A cutover is blocked until this is fixed. After a failover, the item would be missing",
+    cause: "The mirror could not copy a topic, offset or ACL because of an error or a conflict on this cluster. The \
+            missing item blocks a planned cutover, and would be lost in a failover",
     solution: "Run `ottla cluster-mirrors --describe` to list the missing items and their remedies. To skip an item, \
                exclude it with `--alter`",
 };
@@ -309,9 +310,9 @@ pub const STATE_LIMITED: Condition = Condition {
     text: "new producers, groups or offsets are rejected",
     sessions_unlogged: 0,
     alert: ("OttlaStateLimited", "5m", "warning"),
-    cause: "The broker has reached a memory limit for producer state, groups or committed offsets. There is a limit \
-            for each principal and a total limit, both derived from `ottla.memory.bytes`. New producers, groups or \
-            offsets are rejected with `POLICY_VIOLATION`; existing ones keep working",
+    cause: "Producer state, groups or committed offsets have reached their memory limit. New ones are rejected with \
+            `POLICY_VIOLATION`, but existing ones keep working. The limits, per principal and in total, depend on \
+            `ottla.memory.bytes`",
     solution: "The broker's log shows which limit was reached, and by which principal. Delete unused groups, fix any \
                client that keeps creating producers, or increase `ottla.memory.bytes`",
 };

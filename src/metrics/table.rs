@@ -52,8 +52,9 @@ metrics! {
         "Reads that found corrupt data on disk. The corrupt data was not served.";
     PARTITION_COUNT Gauge "kafka_server_replicamanager_partitioncount" [] "Partitions hosted by this broker.";
     LATE_TRANSACTIONS Gauge "kafka_server_replicamanager_partitionswithlatetransactionscount" []
-        "Partitions led by this broker in which an open transaction has been idle for more than \
-         transaction.max.timeout.ms plus five minutes. Find the transaction with `kafka-transactions.sh find-hanging`.";
+        "Partitions led by this broker that have a hanging transaction. A transaction is considered hanging once it \
+         has been idle for five minutes longer than transaction.max.timeout.ms. Find it with `kafka-transactions.sh \
+         find-hanging`.";
     VERIFICATION_FAILURES Counter "kafka_server_addpartitionstotxnmanager_verificationfailurerate_total" []
         "Transactional writes rejected because the broker could not verify that the partition had been added to the \
          transaction.";
@@ -114,7 +115,7 @@ metrics! {
     PARTITION_AT_MIN_ISR Gauge "kafka_cluster_partition_atminisr" ["topic" "partition"]
         "1 if the ISR size equals min.insync.replicas.";
     PARTITION_UNDER_REPLICATED Gauge "kafka_cluster_partition_underreplicated" ["topic" "partition"]
-        "1 if the ISR is smaller than the replica list.";
+        "1 if the partition is under-replicated.";
     PARTITION_ISR Gauge "kafka_cluster_partition_insyncreplicascount" ["topic" "partition"]
         "Number of in-sync replicas of the partition. Always 0 on a follower.";
     PARTITION_REPLICAS Gauge "kafka_cluster_partition_replicascount" ["topic" "partition"]
@@ -126,7 +127,8 @@ metrics! {
     LOG_END Gauge "kafka_log_log_logendoffset" ["topic" "partition"]
         "Log end offset: the offset of the next record to be appended.";
     LOG_SEGMENTS Gauge "kafka_log_log_numlogsegments" ["topic" "partition"]
-        "Number of segments in the log. In Ottla, a segment is not a file but a range of offsets that expire together.";
+        "Number of segments in the log. Ottla has no segment files, so this counts the offset ranges that retention \
+         deletes as a unit.";
     UNCLAIMED_PARTITIONS Gauge "ottla_unclaimed_partitions" []
         "Partitions that exist on disk but not in the cluster metadata. Their data is kept. See \
          docs/operate/operations.md.";
@@ -143,7 +145,7 @@ metrics! {
     CLEANER_TIME Gauge "kafka_log_logcleaner_max_clean_time_secs" []
         "Duration of the longest compaction in the last cleaner run, in seconds.";
     CLEANER_DELAY Gauge "kafka_log_logcleaner_max_compaction_delay_secs" []
-        "Longest compaction delay beyond max.compaction.lag.ms, in seconds.";
+        "Longest time by which compaction has overrun max.compaction.lag.ms, in seconds.";
     CLEANER_RECOPY Gauge "kafka_log_logcleaner_cleaner_recopy_percent" []
         "Bytes written by the last compaction, as a percentage of the bytes read.";
     CLEANER_BUFFER Gauge "kafka_log_logcleaner_max_buffer_utilization_percent" []
@@ -160,11 +162,11 @@ metrics! {
     FAILED_LOGINS Counter "kafka_server_socket_server_metrics_failed_authentication_total" ["listener"]
         "Connections that failed the TLS handshake or SASL authentication.";
     CERTIFICATE_EXPIRY Gauge "ottla_certificate_expiry_timestamp_seconds" ["listener" "store"]
-        "Certificate expiry time, as a Unix timestamp. For the keystore (`key`), this is when the first certificate \
-         expires. For the truststore (`trust`), it is when the last one expires.";
+        "Certificate expiry time, as a Unix timestamp. The keystore (`key`) reports the earliest expiry among its \
+         certificates, and the truststore (`trust`) reports the latest.";
     QUOTA_THROTTLE Gauge "kafka_server_quota_throttle_time" ["resource" "user" "clientId"]
-        "Average throttle time of a client that exceeds its quota, in milliseconds. The `user` or `clientId` label is \
-         empty if the quota does not depend on it.";
+        "Average throttle time of a client that exceeds its quota, in milliseconds. The `user` label is empty for a \
+         quota set only by client ID, and `clientId` is empty for a quota set only by user.";
     QUOTA_BYTES Gauge "kafka_server_quota_byte_rate" ["resource" "user" "clientId"]
         "Bytes per second that a client produces or fetches. Reported only while a byte rate quota is set.";
     QUOTA_TIME Gauge "kafka_server_quota_request_time" ["resource" "user" "clientId"]
@@ -173,7 +175,7 @@ metrics! {
         "Partitions that a client creates or deletes per second. Reported only while a controller mutation quota is \
          set.";
     QUOTA_TOKENS Gauge "kafka_server_quota_tokens" ["resource" "user" "clientId"]
-        "Partitions that a client can currently create or delete within its quota.";
+        "Number of partitions that a client can still create or delete before it is throttled.";
     FETCH_SESSIONS Gauge "kafka_server_fetchsessioncache_numincrementalfetchsessions" [] "Fetch sessions.";
     FETCH_SESSION_PARTITIONS Gauge "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached" []
         "Partitions in fetch sessions.";
@@ -195,23 +197,23 @@ metrics! {
     GROUP_MEMBERS Gauge "kafka_consumergroup_members" ["consumergroup"]
         "Members of a group. Reported by the group coordinator.";
     GROUP_LAG_SECONDS Gauge "ottla_consumergroup_lag_seconds" ["consumergroup" "topic"]
-        "Age of a group's oldest unread record, based on the record's timestamp. Unread transaction markers alone give \
-         an age of 0.";
+        "Age of a group's oldest unread record, based on the record's timestamp. The age is 0 if only transaction \
+         markers are unread.";
     SHARE_UNDER_WAY Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" ["group" "topic" "partition"]
-        "In-flight records of a share group: those between its start offset and the last delivered record. Reported by \
-         the leader.";
+        "In-flight records of a share group, counted from the group's start offset to the last delivered record. \
+         Reported by the leader.";
     SHARE_LOCKED Gauge "ottla_share_locked_records" ["group" "topic" "partition"]
         "Records currently acquired by share group members. Reported by the leader.";
     SHARE_EXPIRED Counter "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total"
         ["group" "topic" "partition"]
-        "Records whose acquisition lock expired before acknowledgement. Resets when the partition leader changes or an \
-         inactive group resumes consuming.";
+        "Records whose acquisition lock expired before acknowledgement. The count resets when the leader changes, or \
+         when the group resumes after being inactive.";
     SHARE_DELIVERED Counter "ottla_share_delivered_records_total" ["group" "topic" "partition"]
-        "Records delivered to share group members, including redeliveries. Resets when the partition leader changes or \
-         an inactive group resumes consuming.";
+        "Records delivered to share group members, including redeliveries. The count resets when the leader changes, \
+         or when the group resumes after being inactive.";
     SHARE_ARCHIVED Counter "ottla_share_archived_records_total" ["group" "topic" "partition"]
-        "Records that a share group archived because they were rejected or reached the delivery limit. Resets when the \
-         partition leader changes or an inactive group resumes consuming.";
+        "Records that a share group will not deliver again (archived), because they were rejected or reached the \
+         delivery limit. The count resets when the leader changes, or when the group resumes after being inactive.";
     SHARE_ACKNOWLEDGED Counter "kafka_server_sharegroupmetrics_recordacknowledgements_total" ["ackType"]
         "Records acknowledged by share group members, by type: Accept, Release, Reject or Renew.";
     DEAD_LETTERS Counter "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total" ["group"]
@@ -235,17 +237,16 @@ metrics! {
         "Errors in a mirror's last metadata sync, by area: source, topics, settings, acls, quotas, groups. Reported by \
          the live broker with the lowest ID.";
     MIRROR_SILENCE Gauge "ottla_mirror_source_silence_seconds" ["mirror"]
-        "Time since the source cluster last responded to a mirror's periodic metadata requests. Absent until the first \
-         response. Reported by the live broker with the lowest ID.";
+        "Time since a mirror last received metadata from its source cluster. Absent until the source first responds. \
+         Reported by the live broker with the lowest ID.";
     MIRROR_LATE Gauge "ottla_mirror_late_records" ["mirror" "stop"]
-        "Records on a mirror's source cluster that come after the cutover point and were not copied, counted in \
-         offsets. The `stop` label is the type of cutover: `drained` or `forced`. Reported by the live broker with the \
-         lowest ID.";
+        "Records that remain only on a mirror's source cluster after the cutover, measured in offsets. The `stop` \
+         label is the type of cutover: `drained` or `forced`. Reported by the live broker with the lowest ID.";
     TIER_COPY_BYTES Counter "kafka_server_brokertopicmetrics_remotecopybytes_total" ["topic"]
         "Bytes uploaded to tiered storage. Tiered storage metrics are present only if ottla.tier.url is set.";
     TIER_COPY_REQUESTS Counter "kafka_server_brokertopicmetrics_remotecopyrequests_total" ["topic"]
-        "Uploads to tiered storage. This is not the number of requests to the bucket, because many partitions share \
-         one object. For billed requests, see `ottla_tier_requests_total`.";
+        "Uploads of partition data to tiered storage. One request to the bucket can carry the uploads of many \
+         partitions. For the number of billed requests, see `ottla_tier_requests_total`.";
     TIER_COPY_ERRORS Counter "kafka_server_brokertopicmetrics_remotecopyerrors_total" ["topic"]
         "Failed uploads to tiered storage.";
     TIER_FETCH_BYTES Counter "kafka_server_brokertopicmetrics_remotefetchbytes_total" ["topic"]
@@ -259,8 +260,8 @@ metrics! {
     TIER_DELETE_ERRORS Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" ["topic"]
         "Failed requests to delete a partition's oldest records from tiered storage.";
     TIER_START_REQUESTS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstaterequests_total" ["topic"]
-        "Attempts by followers to rebuild a partition's state from tiered storage, so that they need not replicate the \
-         tiered records.";
+        "Attempts by followers to rebuild a partition's state from tiered storage instead of replicating the tiered \
+         records.";
     TIER_START_ERRORS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstateerrors_total" ["topic"]
         "Failed attempts by followers to rebuild a partition's state from tiered storage.";
     TIER_LAG_BYTES Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"]
@@ -277,7 +278,7 @@ metrics! {
     TIER_RUNS Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" ["topic"]
         "Segments (offset ranges) in tiered storage, for partitions led by this broker.";
     TIER_LAG_TIME Gauge "ottla_tier_upload_lag_seconds" ["topic"]
-        "How far behind schedule the oldest pending upload to tiered storage is.";
+        "Time by which the oldest pending upload to tiered storage is overdue.";
     TIER_REQUESTS Counter "ottla_tier_requests_total" ["kind"]
         "Requests to the bucket, by kind: put, get, delete, list.";
     TIER_FAILED Counter "ottla_tier_failed_requests_total" [] "Failed requests to the bucket.";
@@ -318,7 +319,7 @@ metrics! {
     TOPIC_PREFERRED Gauge "kafka_topic_partition_leader_is_preferred" ["topic" "partition"]
         "1 if the preferred replica is the leader. Reported by the active controller.";
     TOPIC_UNDER_REPLICATED Gauge "kafka_topic_partition_under_replicated_partition" ["topic" "partition"]
-        "1 if the ISR is smaller than the replica list. Reported by the active controller.";
+        "1 if the partition is under-replicated. Reported by the active controller.";
     TOPIC_CURRENT_OFFSET Gauge "kafka_topic_partition_current_offset" ["topic" "partition"]
         "High watermark. Reported by the leader.";
     TOPIC_OLDEST_OFFSET Gauge "kafka_topic_partition_oldest_offset" ["topic" "partition"]
@@ -328,7 +329,8 @@ metrics! {
         "Node ID of the metadata quorum leader, or -1 if none.";
     RAFT_HIGH_WATERMARK Gauge "kafka_server_raftmetrics_high_watermark" [] "High watermark of the metadata log.";
     RAFT_LOG_END Gauge "kafka_server_raftmetrics_log_end_offset" []
-        "End offset of the metadata log on this node. Until a batch is committed, it counts as a single record.";
+        "End offset of the metadata log on this node. Each uncommitted batch adds only 1, however many records it \
+         contains.";
     RAFT_STATE Gauge "kafka_server_raftmetrics_current_state" ["current_state"]
         "This node's quorum state, given in the label: leader, follower, candidate or observer. The value is always 1.";
     RAFT_VOTE Gauge "kafka_server_raftmetrics_current_vote" []
@@ -361,8 +363,8 @@ metrics! {
     DISK_WRITTEN Gauge "kafka_server_kafkaserver_linux_disk_write_bytes" []
         "Bytes that the process has written to disk.";
     SYNC_DURATION Histogram "ottla_disk_sync_duration_seconds" []
-        "Time to write one group of appends to disk and fsync it. With ottla.sync.before.ack=false, only the write is \
-         timed.";
+        "Time taken by one batched disk write, including its fsync. With ottla.sync.before.ack=false, only the write \
+         is timed.";
     MEMORY Gauge "process_resident_memory_bytes" [] "Resident memory of the process.";
     CPU Counter "process_cpu_seconds_total" [] "User and system CPU time of the process, in whole seconds.";
     OPEN_FILES Gauge "process_open_fds" [] "Open file descriptors.";
@@ -370,7 +372,8 @@ metrics! {
     MEMORY_LIMIT Gauge "ottla_memory_limit_bytes" []
         "Memory limit of the broker: the smallest of ottla.memory.bytes, the machine's memory and the container limit.";
     MEMORY_SHARE Gauge "ottla_memory_share_bytes" ["kind"]
-        "Memory budget for each kind of use. Caches can exceed their budget by borrowing unused memory.";
+        "Memory budget for each part of the broker, such as requests, responses or a cache. A cache can exceed its \
+         budget by borrowing unused memory.";
     MEMORY_USED Gauge "ottla_memory_used_bytes" ["kind"] "Memory in use for requests, responses, caches and state.";
     MEMORY_WAITING Gauge "ottla_memory_waiting_fetch_count" []
         "Fetch requests waiting for memory to hold their responses.";
@@ -397,35 +400,36 @@ metrics! {
     DROPPED_LOG_LINES Counter "ottla_dropped_log_lines_total" []
         "Log lines dropped because standard output was blocked.";
     GROUP_COMMITS Counter "ottla_group_commits_total" []
-        "Group commits to the data directories. A group commit writes pending appends together and needs one fsync.";
+        "Batched disk writes (group commits). Each one writes all pending appends with a single fsync.";
     ARRANGED_BYTES Counter "ottla_arranged_bytes_total" []
-        "Bytes rewritten in the background to store each partition's batches contiguously, which speeds up reads.";
+        "Bytes rewritten in the background to speed up reads. Partitions share data files, and the rewrite puts each \
+         partition's batches together.";
     STORAGE_APPENDED Counter "ottla_storage_appended_bytes_total" []
         "Bytes of batches appended by producers, replication and compaction.";
     STORAGE_WRITTEN Counter "ottla_storage_written_bytes_total" ["stage"]
         "Bytes written to disk, by stage: value_log (new writes), sealed (long-term data files) or index. Divide the \
          sum by `ottla_storage_appended_bytes_total` to get the write amplification.";
     STORAGE_UNSEALED Gauge "ottla_storage_unsealed_bytes" []
-        "Recently written bytes that have not yet been moved into long-term data files. This backlog grows when the \
-         disk cannot keep up.";
+        "Bytes of recent writes that are still stored in arrival order, waiting to be regrouped by partition. This \
+         backlog grows when the disk cannot keep up.";
     STORAGE_UNSORTED Gauge "ottla_storage_unsorted_bytes" []
-        "Bytes of batches that are not yet grouped by partition on disk, because the disk was too busy to rewrite \
-         them.";
+        "Bytes in data files where the batches of different partitions are still interleaved, because the disk was too \
+         busy to regroup them.";
     STORAGE_IO_WAIT Counter "ottla_storage_io_wait_milliseconds_total" ["class"]
-        "Time that disk I/O was delayed to give priority to producers. The classes of delayed I/O are `consumer` \
-         (fetches), `reclaim` (freeing space, compaction, uploads) and `optional` (grouping data by partition, \
-         checking for corruption).";
+        "Time that other disk I/O waited so that producers could write first. The `class` label is `consumer` \
+         (fetches), `reclaim` (freeing space, compaction, uploads) or `optional` (optimizing files for reads, checking \
+         for corruption).";
     STORAGE_DEAD Gauge "ottla_storage_dead_bytes" []
         "Bytes of deleted batches that still occupy disk space.";
     STORAGE_FILES Gauge "ottla_storage_files" []
-        "Number of long-term data files. Files that hold recent writes are not counted.";
+        "Number of data files, excluding those that hold recent writes.";
     STORAGE_ROWS_READ Counter "ottla_storage_upkeep_rows_read_total" []
         "Index entries read by background storage maintenance.";
     STORAGE_UPKEEP Gauge "ottla_storage_upkeep_running" []
-        "1 while background storage maintenance is grouping batches by partition or reclaiming space.";
+        "1 while background storage maintenance is optimizing data files for reads or reclaiming disk space.";
     STORAGE_FORMAT Gauge "ottla_storage_format" []
-        "Storage format of the data directories: 1 while any directory is still being converted from format 1, and 2 \
-         for all later formats.";
+        "1 while a data directory is still being converted from storage format 1. Otherwise 2, even if the format is \
+         newer than 2.";
     BUILD Gauge "ottla_build_info" ["version" "commit"] "Always 1; the labels identify the build.";
     HTTP_REQUESTS Counter "ottla_http_requests_total" ["service" "status"]
         "HTTP responses sent by the schema registry (`registry`) and the REST proxy (`rest`).";
@@ -442,7 +446,7 @@ metrics! {
         "Records in the schema registry's topic that were skipped because they could not be read. The first 100 are \
          logged.";
     REGISTRY_REFUSED Counter "ottla_registry_refused_records_total" []
-        "Produced records rejected by schema validation. At most 100 per batch are counted.";
+        "Produced records rejected by schema validation. At most 100 rejected records are counted per batch.";
     REST_INSTANCES Gauge "ottla_rest_consumer_instances" [] "REST proxy consumer instances on this node.";
     REST_RECORDS Counter "ottla_rest_records_total" ["outcome"]
         "Records handled by the REST proxy, by outcome: `produced`, `consumed` or `failed` (could not be produced).";

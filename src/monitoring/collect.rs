@@ -176,7 +176,7 @@ impl Collector {
             lines += &format!("{offline} of {all} data directories are offline\n");
         }
         for path in partitions.log_dirs().full() {
-            lines += &format!("records are refused: the disk of {} is nearly full\n", path.display());
+            lines += &format!("records are refused: the disk that holds {} is nearly full\n", path.display());
         }
         lines
     }

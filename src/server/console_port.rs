@@ -94,8 +94,8 @@ fn check_open(config: &Config, host: &str, bound: SocketAddr) -> Result<(), Stri
     let is_as_open = config.listeners().iter().any(|one| !one.controller && lends(&one.name) && covers(&one.host));
     if !is_as_open && !config.broker().ottla_console_anonymous_enable {
         return Err(
-            "the console has no authentication, and no unauthenticated Kafka listener uses this address. Enable \
-             authentication on the Kafka listeners, or bind the console to 127.0.0.1. To allow anonymous access \
+            "the console has no authentication, and this address would expose it more widely than the Kafka listeners. \
+             Enable authentication on the Kafka listeners, or bind the console to 127.0.0.1. To allow anonymous access \
              anyway, set ottla.console.anonymous.enable=true"
                 .into(),
         );

@@ -257,7 +257,7 @@ fn metadata_home(
 
 /// The advice for an operator whose missing data is lost for good.
 pub(super) const UNCLEAN_START: &str = "If the data is permanently lost, set ottla.unclean.start.enable=true to start \
-     with the remaining data. An unclean start deletes nothing.";
+                                        without it. No other data will be deleted.";
 
 /// Writes the identity of a directory that has none, and creates the folders that a crash must not take back.
 fn identify(
@@ -293,10 +293,9 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
         });
         let store = store.map_err(|failure| {
             format!(
-                "cannot read this node's metadata: {}: {failure}. Nothing was changed. Starting without the metadata \
-                 would lose topics, settings and quorum votes. Restore the damaged file from a copy, or restore a \
-                 backup with `ottla restore`. If the other controllers have all the metadata, you can instead empty \
-                 and reformat this directory. {UNCLEAN_START}",
+                "cannot read this node's metadata: {}: {failure}. Nothing was changed. Restore the damaged file from a \
+                 copy, or restore a backup with `ottla restore`. If other controllers have all the metadata, you can \
+                 instead empty and reformat this directory. {UNCLEAN_START}",
                 path.display()
             )
         });
@@ -331,8 +330,8 @@ fn agree(
         Some(id) => Ok(ClusterId::new(id)),
         None if !new.has_peers => Ok(env.random_uuid().into()),
         None => Err(format!(
-            "log.dirs: {} is empty and this node is part of a multi-node cluster, so the cluster ID must be specified. \
-             Run `ottla storage format --cluster-id ID` or set CLUSTER_ID. For a new cluster, you can use the ID {}",
+            "log.dirs: {} is empty and this node is part of a multi-node cluster. Specify the cluster ID: run `ottla \
+             storage format --cluster-id ID` or set CLUSTER_ID. For a new cluster, you can use the ID {}",
             locked.first().map(|(_, directory)| directory.path.display().to_string()).unwrap_or_default(),
             env.random_uuid()
         )),

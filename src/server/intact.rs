@@ -34,8 +34,8 @@ fn stale(stored: &[DirRegistration]) -> Option<String> {
     let stale = stored.iter().find(is_stale)?;
     let path = stale.path.display();
     Some(format!(
-        "{path} is older than the other data directories, so it may have been restored from an old copy. Recently \
-         acknowledged records are missing from this directory. Restore its latest copy."
+        "{path} is older than the other data directories and is missing recently acknowledged records. If it was \
+         restored from an old copy, restore the latest copy instead."
     ))
 }
 
@@ -44,8 +44,8 @@ fn forgotten(stored: &[DirRegistration], image: &ClusterImage) -> Option<String>
     let newest = stored.iter().max_by_key(|dir| dir.epoch)?;
     let epoch = newest.epoch.filter(|&epoch| epoch >= image.index.next_offset)?;
     Some(format!(
-        "the metadata was restored from an old copy and lacks the topics created since. This node's metadata ends at \
-         offset {}, but {} has records from a later broker epoch ({epoch}). Restore the latest copy of the metadata.",
+        "the metadata was restored from an old copy and lacks any newer topics. It ends at offset {}, but {} was in \
+         use at a later metadata offset ({epoch}). Restore the latest copy of the metadata.",
         image.index.next_offset,
         newest.path.display()
     ))

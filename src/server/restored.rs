@@ -6,8 +6,8 @@ use ottla_metadata::{Metadata, QuorumSettings};
 use ottla_partitions::Partitions;
 use ottla_storage::dirs::is_unrecovered_copy;
 
-const ADVICE: &str = "To use this node without the rest of its cluster, run `ottla recover --alone` first. To restore \
-                      a whole cluster, run `ottla recover` on one node and `ottla recover --rejoin` on the others";
+const ADVICE: &str = "To run this node on its own, first run `ottla recover --alone`. To restore the whole cluster, \
+                      run `ottla recover` on one node and `ottla recover --rejoin` on the others";
 
 /// True for a restored node that is the only voter, and therefore starts without `ottla recover`.
 pub(super) fn is_single_node_copy(partitions: &Partitions, metadata: &Metadata) -> bool {

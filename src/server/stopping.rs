@@ -53,7 +53,7 @@ pub(super) async fn close_disks(services: &Services) {
     tokio::select! {
         biased;
         () = close => {}
-        () = hung => tracing::error!("a disk is stalled, shutting down without closing its data directory"),
+        () = hung => tracing::error!("a disk is stalled, shutting down without closing its files"),
     }
 }
 

@@ -37,14 +37,18 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
     if damaged_files > 0 && stuck.is_empty() && repairing.is_empty() {
         add(
             &Condition::REPLICA_DAMAGED,
-            format!("{} must be checked and replaced", counted(damaged_files, "data file")),
+            format!(
+                "damage was found in {}, which the broker will check and replace",
+                counted(damaged_files, "data file")
+            ),
         );
     }
     for (path, why) in damaged_indexes {
         add(&Condition::INDEX_DAMAGED, format!("{}: {why}", path.display()));
     }
-    let lost =
-        named(&missing_logs, |partition| format!("{partition:?} has lost its log, and no other broker leads it"));
+    let lost = named(&missing_logs, |partition| {
+        format!("{partition:?} has lost its log, and there is no leader to copy the log from")
+    });
     lost.into_iter().for_each(|line| add(&Condition::INDEX_DAMAGED, line));
     if let Some(panic) = recorded_panics().filter(|panic| services.env.now() < panic.at + PANIC_SHOWN) {
         add(&Condition::TASK_PANICKED, format!("{} since startup, most recently at {}", panic.count, panic.location));
@@ -58,9 +62,7 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
 /// The reason not to stop this node that the ISRs do not show.
 pub(super) fn objection(services: &Services) -> Option<String> {
     let is_needed = DiskCare(&services.partitions).is_repair_source(&services.env);
-    is_needed.then(|| {
-        "another broker is repairing a replica with data from this node, which may have the last good copy".into()
-    })
+    is_needed.then(|| "this node may have the last good copy of records that another broker is repairing".into())
 }
 
 fn named<T>(all: &[T], line: impl Fn(&T) -> String) -> Vec<String> {

@@ -87,20 +87,23 @@ impl QuorumView {
             let details = match self.state.voters.iter().find(|voter| voter.id == me.node) {
                 Some(old) => {
                     format!(
-                        "{} is this controller's entry from before its disk was replaced. Remove that voter, then add \
-                         this controller again",
+                        "this controller's disk was replaced, but the quorum still lists the old disk as {}. Remove \
+                         that voter, then add this controller again",
                         named(old)
                     )
                 }
-                None => "add it to the quorum so that it can vote".to_owned(),
+                None => "add this controller to the quorum so that it can vote".to_owned(),
             };
             found.push(HealthFinding { condition: &Condition::OBSERVER, details });
         }
         let count = self.state.voters.len();
         for voter in &self.state.voters {
             if !self.answers(voter) {
-                let details =
-                    format!("{} (one of {count}) is not responding to controller {}", named(voter), self.state.leader);
+                let details = format!(
+                    "{} (one of {count} voters) is not responding to controller {}",
+                    named(voter),
+                    self.state.leader
+                );
                 found.push(HealthFinding { condition: &Condition::VOTER_SILENT, details });
             } else if self.lags(voter) {
                 let behind = self.state.high_watermark.saturating_sub(voter.log_end.max(0));

@@ -76,8 +76,7 @@ fn late_ms(interval_ms: i64, intervals: i64) -> i64 {
 fn other_owner(image: &ClusterImage, generation: i64) -> String {
     match TierStanding::of(image) {
         TierStanding::Recovered(_) | TierStanding::Rebuilding(_) => {
-            "the manifest (the list of tiered data) is being read from the bucket; tiered topics reject writes in the \
-             meantime"
+            "the list of tiered data is being read from the bucket; tiered topics reject writes until it is loaded"
                 .into()
         }
         TierStanding::Adopted(_) => {
@@ -127,7 +126,8 @@ fn needs_tier(image: &ClusterImage) -> bool {
 fn open_job(image: &ClusterImage, now_ms: WallMillis) -> Option<String> {
     let state = image.orders.open().next().filter(|state| now_ms - state.order.given_ms > JOB_OPEN_MS_MAX)?;
     let (brokers, awaits_tier) = awaited_by(state, image);
-    let awaited = brokers.iter().map(|broker| format!("broker {broker}")).chain(awaits_tier.then(|| "the tier".into()));
+    let awaited =
+        brokers.iter().map(|broker| format!("broker {broker}")).chain(awaits_tier.then(|| "tiered storage".into()));
     let (id, age) = (state.order.id, time_span(now_ms - state.order.given_ms));
     Some(format!("job {id} started {age} ago and is waiting for {}", awaited.collect::<Vec<_>>().join(", ")))
 }
