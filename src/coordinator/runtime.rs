@@ -343,7 +343,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             Err(code) if !loses_journal(code) => {
                 tracing::warn!(
                     shard = %self.context.name, ?timer, %code,
-                    "the coordinator could not record the expiry of a timer, retrying"
+                    "the coordinator could not write a state change after a timeout, retrying"
                 );
                 self.timers.set(timer, now + TIMER_RETRY_PAUSE);
                 Ok(())

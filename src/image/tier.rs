@@ -260,10 +260,10 @@ impl TierManifest {
     fn count_live(&mut self, run: &Run) -> Result<(), String> {
         let pack = self.packs.get_mut(&run.pack).filter(|pack| pack.state == PackState::Committed);
         let pack = pack.ok_or_else(|| {
-            format!("an offset range refers to data object {}, whose upload has not completed", run.pack)
+            format!("a tiered offset range refers to data object {}, which has not been fully uploaded", run.pack)
         })?;
         let live_bytes = pack.live_bytes.checked_add(run.length).filter(|_| run.length > 0);
-        pack.live_bytes = live_bytes.ok_or("an offset range has an invalid length")?;
+        pack.live_bytes = live_bytes.ok_or("a tiered offset range has an invalid size in bytes")?;
         self.live_bytes += u64::from(run.length);
         Ok(())
     }

@@ -117,9 +117,8 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
     topics.retain(is_chosen);
     if topics.is_empty() {
         return Err(invalid(
-            "cannot fail back: the source has no stopped mirror of these topics. First run --stop on the cluster that \
-             you failed over to. Then run --failback on the original cluster. For topics that this cluster does not \
-             have, use --start instead"
+            "cannot fail back: the source has no stopped mirror of these topics. Run --stop on the standby cluster \
+             first, then --failback on the original cluster. To copy a topic that does not exist here, use --start"
                 .into(),
         ));
     }

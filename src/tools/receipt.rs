@@ -16,19 +16,18 @@ const COPIES: &str = "data that consumers have already read, and copies in other
 const MEMORY: &str = "the memory, swap and core dumps of running brokers";
 const OTHER_KEYS: &str =
     "copies of the data under other record keys, and new records produced with the erased keys after the job started";
-const READABLE_BACKUPS: &str =
-    "older backups, disk snapshots, older object versions and freed disk blocks: the records are still readable there";
+const READABLE_BACKUPS: &str = "copies of the erased records that remain readable in older backups, disk snapshots, \
+                                older object versions and freed disk blocks";
 const OLD_RINGS: &str = "older copies of the encryption keys (key rings and tiered storage keys). These copies can \
-                         decrypt older backups until you rotate the root key and destroy the old one";
+                         decrypt older backups until you rotate the root key and destroy the old root key";
 const PLAIN_BACKUPS: &str = "backups, snapshots and freed disk blocks from before the topic was encrypted";
-const OLD_ROOT: &str = "the old root key, which is still in the nodes' key source. Before you remove it, check that \
-                        this receipt lists every controller-only node. Keep the key as long as you need backups that \
-                        depend on it";
-const OTHER_ROOTS: &str = "the root keys listed above differ, so keep the old key for now. Put the new key first in \
-                           every node's key source. Restart any node that reads its keys from an environment variable. \
-                           Then rotate the root key again";
-const OLD_TIER: &str = "the bucket that this cluster previously used for tiered storage. The brokers cannot reach it \
-                        because ottla.tier.url is not set, so delete the cluster's prefix in that bucket yourself";
+const OLD_ROOT: &str = "the old root key, which is still configured on the nodes. Remove it only if this receipt lists \
+                        every controller-only node and you no longer need the backups that use that key";
+const OTHER_ROOTS: &str = "the root keys listed above differ: do not remove the old key yet. List the new key first on \
+                           every node, then rotate the root key again. Nodes that read their keys from an environment \
+                           variable need a restart first";
+const OLD_TIER: &str = "the former tiered storage bucket, which the brokers cannot reach because ottla.tier.url is not \
+                        set. You must delete the cluster's prefix from that bucket yourself";
 const CHECK_KEYS: &str =
     "Keys must match byte for byte: check the topic name and the spelling and encoding of the keys";
 

@@ -92,8 +92,7 @@ impl KafkaClient {
             read += usize::from(is_read);
         }
         if read < planned {
-            let why =
-                format!("{} of {} of the sample could not be read in time", planned - read, counted(planned, "part"));
+            let why = format!("reading timed out for {} of the sample's {}", planned - read, counted(planned, "part"));
             found.incomplete.get_or_insert(why);
         }
         Ok(found.with_keys(counts))

@@ -279,7 +279,8 @@ impl ProblemFinder<'_> {
                 NodeStanding::Silent if node.broker.is_some() => ("is not responding".into(), look),
                 _ if node.is_silent_voter => (
                     "is not responding, so the quorum can tolerate one fewer failure".into(),
-                    "Start the node, or remove it from a dynamic quorum. Do not stop another voter in the meantime",
+                    "Start the node or, if the quorum is dynamic, remove it as a voter. Do not stop another voter in \
+                     the meantime",
                 ),
                 _ => return None,
             };

@@ -254,7 +254,9 @@ impl OpenTransactions {
         match first.standing {
             TransactionStanding::Hanging => Ok(first),
             TransactionStanding::Coordinated => Err(format!("{} is not hanging. {}", first.name(), first.advice())),
-            TransactionStanding::Unknown => Err(format!("{} may not be hanging. {}", first.name(), first.advice())),
+            TransactionStanding::Unknown => {
+                Err(format!("{} could not be confirmed as hanging. {}", first.name(), first.advice()))
+            }
         }
     }
 }
@@ -297,7 +299,7 @@ impl UnendedTransaction {
 
     /// How it will end, without the last full stop.
     pub fn advice(&self) -> String {
-        let restart = "To abort it now, start a producer with the same transactional.id";
+        let restart = "To abort the transaction now, start a producer with the same transactional.id";
         match (self.standing, self.timeout_ms) {
             (TransactionStanding::Hanging, _) => {
                 "No coordinator tracks the transaction, so it stays open until you abort it".into()

@@ -8,9 +8,9 @@ use ottla_base::phrases::{printable, time_span};
 
 const POLL_MORE_OFTEN: &str = "Call poll() more often: process fewer records per call (max.poll.records in Java), move \
                                slow work to another thread, or raise max.poll.interval.ms.";
-const POLL_OR_UNSUBSCRIBE: &str = "The broker cannot distinguish a poll timeout from unsubscribe(). To confirm a \
-                                   timeout, search the consumer's log for \"max.poll.interval.ms\". To fix it, process \
-                                   fewer records per poll() call or raise that setting.";
+const POLL_OR_UNSUBSCRIBE: &str = "The broker cannot distinguish a poll timeout from unsubscribe(). Search the \
+                                   consumer's log for \"max.poll.interval.ms\". If the log shows a timeout, process \
+                                   fewer records per poll() call or raise max.poll.interval.ms.";
 
 impl RebalanceTrigger {
     /// The cause as a word for programs and for the log.
@@ -97,12 +97,13 @@ impl RebalanceTrigger {
                  consumer's log."
             }
             RebalanceCause::SessionExpired if self.may_fall_silent => {
-                "The consumer was probably killed, frozen or disconnected from the broker. If it uses librdkafka, it \
-                 may instead have exceeded max.poll.interval.ms; its log then shows an error."
+                "The consumer was probably killed, frozen or disconnected from the broker. If the consumer uses \
+                 librdkafka, also check its log for a max.poll.interval.ms error."
             }
             RebalanceCause::SessionExpired if self.is_static() => {
-                "A static member does not notify the broker when it closes or exceeds max.poll.interval.ms. To avoid a \
-                 rebalance on each restart, set a session timeout that is longer than a restart takes."
+                "The consumer may have shut down or exceeded max.poll.interval.ms; a static member does not notify the \
+                 broker in either case. To avoid rebalances on restart, set a session timeout longer than the restart \
+                 time."
             }
             RebalanceCause::SessionExpired => {
                 "The consumer was probably killed, frozen or disconnected from the broker. Call close() on shutdown so \
@@ -113,8 +114,8 @@ impl RebalanceTrigger {
                  within max.poll.interval.ms. Call poll() more often, and keep rebalance listener callbacks short."
             }
             RebalanceCause::StaticReplaced => {
-                "A static member normally replaces its old instance when it restarts. If two processes use the same \
-                 group.instance.id, they fence each other."
+                "This is normal when a static member restarts. Otherwise, check whether two processes use the same \
+                 group.instance.id and are fencing each other."
             }
             _ => return None,
         })
@@ -128,15 +129,19 @@ impl RebalanceTrigger {
     fn evidence(&self) -> &'static str {
         match self.cause {
             RebalanceCause::SessionExpired if !self.lived_on => {
-                "it made no progress for a full poll interval, then stopped sending heartbeats until its session \
+                "the consumer made no progress for a full poll interval, then its heartbeats stopped and its session \
                  expired"
             }
             RebalanceCause::SessionExpired | RebalanceCause::StaticReplaced | RebalanceCause::Fenced => {
-                "it committed no new offsets for about one poll interval, stopped sending heartbeats, and later \
-                 rejoined without having restarted"
+                "the consumer's commits stalled for about one poll interval and its heartbeats stopped, but the same \
+                 process later rejoined"
             }
-            RebalanceCause::StaticStayedAway => "it left the group without shutting down, and did not rejoin in time",
-            _ => "it committed no new offsets for about one poll interval, then left the group without shutting down",
+            RebalanceCause::StaticStayedAway => {
+                "the consumer left the group while still running, and did not rejoin in time"
+            }
+            _ => {
+                "the consumer's commits stalled for about one poll interval, then it left the group while still running"
+            }
         }
     }
 

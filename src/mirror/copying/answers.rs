@@ -153,8 +153,8 @@ impl<'a> AnswerRound<'a> {
         };
         if let Some(offset) = hidden(asked, (&batches, answer.high_watermark), now_ms) {
             let why = format!(
-                "The mirror lagged for longer than delete.retention.ms, and compaction at the source removed offset \
-                 {offset} before it was copied. Tombstones and transaction markers may be missing from the copy. Use \
+                "Tombstones and transaction markers may be missing from the copy. The mirror lagged for longer than \
+                 delete.retention.ms, and compaction at the source removed offset {offset} before it was copied. Use \
                  --recover to copy the topic from scratch."
             );
             return Err(self.fail(asked, MirrorCure::CopyAnew, why));
@@ -184,7 +184,7 @@ impl<'a> AnswerRound<'a> {
             // As a rule the source's Metadata tells of its epoch first, but not after it was rebuilt on old disks.
             let wanted = Some(first.leader_epoch).filter(|epoch| *epoch < at.epoch.saturating_add(EPOCH_JUMP_MAX));
             self.raises.extend(wanted.map(|epoch| (*item, epoch + MIRROR_EPOCH_LEAD)));
-            return Err("waiting for this partition's leader epoch to exceed the source's leader epoch".into());
+            return Err("copying is paused until this partition's leader epoch is raised above the source's".into());
         }
         link.status.copied_bytes.fetch_add(batches.len() as u64, Ordering::Relaxed);
         if item.note.accepted.contains_key(&item.partition.index()) {
@@ -254,7 +254,7 @@ impl<'a> AnswerRound<'a> {
         }
         let why = format!(
             "The source deleted offsets {from} to {} before they were copied. Use --recover to resume from offset \
-             {start}. This also deletes all earlier records from the copy.",
+             {start}. Recovery also deletes all earlier records of the partition in this cluster.",
             start - 1
         );
         self.fail(asked, MirrorCure::AcceptLoss, why);
@@ -277,12 +277,12 @@ impl<'a> AnswerRound<'a> {
             return true;
         }
         let (cure, effect) = match is_tiered {
-            true => (MirrorCure::CopyAnew, "recreate the topic, because tiered data cannot be truncated"),
+            true => (MirrorCure::CopyAnew, "recreate the topic (tiered data cannot be truncated)"),
             false => (MirrorCure::AcceptLoss, "delete the records here too"),
         };
         let why = format!(
-            "The source lost offsets {first} to {} after they were copied, possibly in an unclean leader election. Use \
-             --stop --force to keep the records, or --recover to {effect}.",
+            "The source lost offsets {first} to {} after they were copied, possibly in an unclean leader election. To \
+             keep the records, use --stop --force. To resume mirroring, use --recover, which will {effect}.",
             at.from - 1
         );
         self.fail(asked, cure, why);
@@ -315,9 +315,8 @@ impl<'a> AnswerRound<'a> {
 
 fn another_log(offset: Offset) -> String {
     format!(
-        "The source's records at offset {offset} differ from the copied records. The topic was recreated, or the \
-         source was restored. Use --recover to delete the topic here and copy it again. To keep the existing copy, use \
-         --stop --force."
+        "The source's records at offset {offset} differ from the copied records: the source topic was recreated or \
+         restored. Use --recover to copy the topic from scratch, or --stop --force to keep the existing copy."
     )
 }
 

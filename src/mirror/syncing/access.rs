@@ -148,7 +148,11 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     wanted.retain(|acl| link.settings.acls.has(acl) && (!was_handed_over(acl) || is_of_a_mirror(acl)));
     wanted.retain(|acl| {
         let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
-        let fate = if is_older { "older than the mirror, so it is copied" } else { "skipped as part of the cutover" };
+        let fate = if is_older {
+            "copied because it predates the mirror"
+        } else {
+            "skipped: it is assumed to block producers for the cutover"
+        };
         if may_be_fence(acl) {
             notices.leave_out(Some(&acl.pattern.name), format!("the ACL that denies Write to User:* is {fate}"));
         }
@@ -158,8 +162,8 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         Err(why) if why.code() == ErrorCode::SecurityDisabled && !wanted.is_empty() => {
             let count = wanted.len();
             return Err(format!(
-                "cannot copy the source's {count} ACLs because this cluster has no authorizer: set \
-                 authorizer.class.name, or set acls.exclude=* with --alter"
+                "cannot copy the source's {count} ACLs because this cluster has no authorizer. Set \
+                 authorizer.class.name. To skip ACLs instead, use --alter to set acls.exclude=*"
             ));
         }
         Err(why) if why.code() == ErrorCode::SecurityDisabled => return Ok(()),
@@ -174,7 +178,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         .cloned()
         .partition(|acl| was_revoked.contains(&format!("{REVOKED}{acl}")));
     for acl in &revoked {
-        let why = format!("this cluster deleted {acl} before the failover, but the source still has it");
+        let why = format!("{acl} was deleted in this cluster before the failover, but still exists at the source");
         notices.fail(None, format!("{why}. Delete the ACL at the source, or add it again here"));
     }
     let gone = has.difference(&wanted).filter(|acl| made.contains(&acl.to_string())).filter(follows);

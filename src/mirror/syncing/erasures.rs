@@ -40,8 +40,8 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     let sees_all = copies.all(|(topic, _)| view.topics.contains_key(&*topic.name));
     let mut notices = Notices::of(Area::Erasures);
     for note in made(link, UNSHARED) {
-        let why = "the source missed an erasure job that ran in this cluster, so the erased records are still readable \
-                   at the source. Repeat the erasure there";
+        let why = "the source missed an erasure job that ran in this cluster. The erased records are still readable \
+                   at the source: repeat the erasure there";
         notices.leave_out(note.strip_prefix(UNSHARED), why);
     }
     let repeated = repeat(link, local, (last.map_or(0, |(id, _)| id), Vec::new()), sees_all).await;
@@ -107,9 +107,9 @@ fn reaches_new_records(job: &JobDetails, epochs: &BTreeMap<PartitionName, Diverg
 
 fn overlap(JobDetails { id, topic, .. }: &JobDetails, effect: &str) -> String {
     format!(
-        "cannot fail back {topic}: the leader epochs of the two clusters overlap, so erasure job {id} {effect}. Run \
-         that erasure on both clusters. End the failback with --stop --force --topics {topic}. Save the records that \
-         you need with `ottla consume`. Then delete the topic here and copy it again with --start"
+        "cannot fail back {topic}: the leader epochs of the two clusters overlap. Erasures select records by epoch, so \
+         erasure job {id} {effect}. To recover: (1) run the erasure on both clusters; (2) run --stop --force --topics \
+         {topic}; (3) save any records you need with `ottla consume`; (4) delete the topic here and run --start"
     )
 }
 
@@ -167,8 +167,9 @@ fn local_job(link: &MirrorLink, job: &JobDetails, id_of: fn(&MirroredTopic) -> u
     let hashes: Option<Vec<u128>> = job.hashes.iter().map(|hash| from_hex(hash)).collect();
     let (salt, hashes) = from_hex(&job.salt).zip(hashes.filter(|it| !it.is_empty())).ok_or_else(|| {
         format!(
-            "cannot repeat erasure job {} because the source withholds the keys to erase. Grant the mirror's principal \
-             ClusterAction at the source, or set erasures.exclude with --alter",
+            "cannot repeat erasure job {} because the source withholds the keys of the records to erase. Grant the \
+             mirror's principal ClusterAction at the source. To skip the erasure instead, use --alter to set \
+             erasures.exclude",
             job.id
         )
     })?;

@@ -19,7 +19,7 @@ pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopi
         let expiring = reported().filter_map(|(index, it)| Some((index, it.expiring.as_ref()?)));
         forecasts.extend(expiring.map(|(index, forecast)| (PartitionName::new(&topic.name, index), forecast)));
         if let skipped @ 1.. = reported().map(|(_, progress)| progress.skipped).sum::<i64>() {
-            let why = format!("the source deleted {} during the initial copy", counted(skipped, "offset"));
+            let why = format!("skipped {} that the source deleted during the initial copy", counted(skipped, "offset"));
             notices.leave_out(Some(&topic.name), why);
         }
     }

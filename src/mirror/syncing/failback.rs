@@ -69,8 +69,7 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
     for name in names(Saving) {
         notices.fail(
             Some(&name),
-            "copying is paused until the records that only this cluster has are saved with \
-                                `--failback --save FILE`",
+            "copying is paused: run `--failback --save FILE` to save the records that exist only in this cluster",
         );
     }
     let _ = notices.publish(link);

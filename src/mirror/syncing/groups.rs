@@ -30,7 +30,7 @@ use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
 
 const GROUPS_AT_ONCE: usize = 64;
 const RESOLVE: &str = "To use the source's offsets, stop the group's members in this cluster and run `ottla groups \
-                       delete`. To keep this cluster's offsets, add the group to groups.exclude with --alter";
+                       delete`. To keep this cluster's offsets, use --alter to add the group to groups.exclude";
 
 /// Which copy of the offsets this is.
 #[derive(Clone, Copy, PartialEq, Eq)]

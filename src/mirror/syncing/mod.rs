@@ -160,7 +160,7 @@ impl MirrorSyncer<'_> {
         let access = match failback::awaits_access(link) {
             true => Err(Area::Failback.error(
                 None,
-                "ACLs and users will be copied after failback has saved the records that only this cluster has",
+                "ACLs and users will be copied after failback has saved the records that exist only in this cluster",
             )),
             false => access::copy(link, local).await.and(self.users.copy(link, round == GroupRound::Last).await),
         };

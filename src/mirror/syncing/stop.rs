@@ -63,7 +63,7 @@ impl DrainedStop {
         match now - since >= quiet {
             true => Ok(()),
             false => Err(Area::Source
-                .error(None, "waiting until the source has received no records for ottla.mirror.stop.quiet.ms")),
+                .error(None, "waiting for the source to stay idle for the time set in ottla.mirror.stop.quiet.ms")),
         }
     }
 }

@@ -24,7 +24,7 @@ const PARTITIONS_AT_ONCE: usize = 2000;
 /// Finding hidden topics lists every replica of the source.
 const HIDDEN_INTERVAL: Duration = Duration::from_secs(300);
 
-const EXCLUDE: &str = "add it to topics.exclude with --alter";
+const EXCLUDE: &str = "use --alter to add it to topics.exclude";
 const DELETED: &str = "The topic was deleted at the source. Use --stop --force to keep the copy, or delete the topic \
                        in this cluster too.";
 const REPLACED: &str = "The topic was deleted and recreated at the source. Use --stop --force to keep the copy of the \
@@ -196,9 +196,9 @@ fn new_topics<'a>(
                     continue;
                 }
                 let what = if is_replaced {
-                    "the copy of this topic is outdated because it was recreated at"
+                    "this copy is outdated: the topic was recreated at"
                 } else {
-                    "records reached"
+                    "new records reached"
                 };
                 format!(
                     "{what} the source after cutover. To copy the topic again, delete it here and use --start. \

@@ -84,7 +84,8 @@ async fn copy_users(
     if !kept.is_empty() {
         let named = Vec::from_iter(kept.iter().take(NAMED_MAX).copied()).join(", ");
         let more = if kept.len() > NAMED_MAX { " and others" } else { "" };
-        let why = format!("this cluster keeps its own SCRAM credentials for {named}{more} instead of the source's");
+        let why =
+            format!("this cluster keeps its own SCRAM credentials for {named}{more}; the source's are not copied");
         notices.leave_out(None, why);
     }
     let is_super =

@@ -44,7 +44,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "reader",
         aliases: &["consumer", "DeveloperRead"],
-        summary: "Consumes using the role's topics and groups. Can also reset offsets and read the topics' schemas",
+        summary: "Consumes from the role's topics with the role's consumer groups. Can also reset offsets and read the \
+                  topics' schemas",
         needs: &[ResourceType::Topic, ResourceType::Group],
         topics: &[Read, Describe, DescribeConfigs],
         groups: &[Read, Describe, DescribeConfigs],
@@ -74,8 +75,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "owner",
         aliases: &["developer", "ResourceOwner"],
-        summary: "Has full access to the role's resources. Can run Kafka Streams if application.id has the role's \
-                  prefix",
+        summary: "Has full access to the role's resources. Can run Kafka Streams applications whose application.id \
+                  starts with the role's prefix",
         needs: &[ResourceType::Topic],
         topics: &[All],
         groups: &[All],
@@ -95,8 +96,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "operator",
         aliases: &["ClusterAdmin"],
-        summary: "Manages all topics, groups, brokers and quotas. Reassignments need Alter on the cluster, so this \
-                  role can also change ACLs",
+        summary: "Manages all topics, groups, brokers and quotas. Includes Alter on the cluster (for reassignments), \
+                  which also allows changing ACLs",
         needs: &[],
         topics: MANAGE_TOPICS,
         groups: MANAGE_GROUPS,
@@ -116,7 +117,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "admin",
         aliases: &["SystemAdmin"],
-        summary: "Has full access, but cannot act as a node or manage other users' delegation tokens",
+        summary: "Has full access, but cannot act as a broker or controller, or manage other users' delegation tokens",
         needs: &[],
         topics: &[All],
         groups: &[All],

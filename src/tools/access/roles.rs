@@ -67,8 +67,7 @@ impl ClusterAccess {
             counted(facts.dormant_count, "membership")
         );
         let unread = format!(
-            "A role is assigned to a user group, but this has no effect: clients have no groups \
-                              until {GROUPS_CLAIM} is set"
+            "Assigning a role to a user group has no effect yet: clients have no groups until {GROUPS_CLAIM} is set"
         );
         let warnings = [(facts.dormant_count > 0, dormant), (has_groups && !facts.reads_groups, unread)];
         warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, sentence)| sentence).collect()
@@ -77,8 +76,8 @@ impl ClusterAccess {
     /// What an administrator must know before a role is created, where new ACLs can take rights from other clients.
     pub fn closing_warning(&self) -> Option<&'static str> {
         self.facts.as_ref()?.allows_without_acl.then_some(
-            "allow.everyone.if.no.acl.found is set, so resources without ACLs are open to all clients. Once this role \
-             adds ACLs to a resource, clients without a matching ACL lose access to it",
+            "allow.everyone.if.no.acl.found is set, so resources without ACLs are open to all clients. If this role \
+             adds an ACL to such a resource, clients without a matching ACL will lose access to it",
         )
     }
 
@@ -118,8 +117,8 @@ impl ClusterAccess {
                 || async { Ok(client.ask(Destination::Any, &inquiry).await?.roles.iter().any(|it| it == role)) };
             if !becomes_visible(client, counts).await {
                 return Err(AccessError::Invalid(format!(
-                    "The membership of {member} is stored but not yet in effect. The active controller may run an \
-                     earlier version of Ottla. If so, upgrade it and assign the member again"
+                    "The membership of {member} is stored but not yet in effect. If the active controller runs an \
+                     earlier version of Ottla, upgrade the controller and assign the member again"
                 )));
             }
         }

@@ -60,8 +60,8 @@ impl Leavers {
         match leavers.voters.iter().find(|id| !quorum.directories.contains_key(id)) {
             None => Ok(leavers),
             Some(id) => Err(BalancingError::Invalid(format!(
-                "Node {id} is a voter in a static quorum (controller.quorum.voters) and cannot be removed, so nothing \
-                 was changed. Drain the node without --remove, or convert to a dynamic quorum (see \
+                "Node {id} cannot be removed because it is a voter in a static quorum (controller.quorum.voters). \
+                 Nothing was changed. Drain the node without --remove, or convert to a dynamic quorum (see \
                  docs/operate/operations.md)"
             ))),
         }

@@ -60,7 +60,7 @@ impl Probes<'_> {
         self.note("Metadata describes the cluster", outcome);
         self.conditions().await;
         let outcome = self.unknown_version(target).await;
-        self.note("An ApiVersions request of an unknown version gets a v0 response (KIP-511)", outcome);
+        self.note("An ApiVersions request with an unknown version gets a v0 response (KIP-511)", outcome);
         let outcome = self.order().await;
         self.note("Responses on one connection arrive in request order", outcome);
         let name = format!("ottla-doctor-{}", self.client.env().random_uuid());

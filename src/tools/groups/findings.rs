@@ -68,8 +68,8 @@ impl GroupReport {
             }
             _ if is_rebalancing(state) => finding(Troubled, "The group is rebalancing", ""),
             _ if protocol_type == "connect" => {
-                let advice =
-                    "Workers use this group to distribute connectors and tasks. Each sink connector has its own group.";
+                let advice = "Kafka Connect workers use this group to distribute connectors and tasks. Each sink \
+                              connector consumes through a separate group.";
                 finding(Neutral, &format!("This Kafka Connect cluster has {}", counted(*members, "worker")), advice)
             }
             None if has_offsets => finding(Troubled, "Lag is unknown because a partition leader is not responding", ""),

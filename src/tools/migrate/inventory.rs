@@ -126,8 +126,8 @@ impl TopicInventory {
         match choice.include.iter().find(|pattern| !names().any(|name| pattern.matches(name))) {
             None => Ok(()),
             Some(pattern) => Err(format!(
-                "--topics {pattern}: no matching topic on the source. Check the name, check --exclude, and check that \
-                 this user is authorized to describe the topic"
+                "--topics {pattern}: no matching topic on the source. Check the topic name, the --exclude patterns and \
+                 this user's Describe permission"
             )),
         }
     }

@@ -48,7 +48,7 @@ impl MirrorTopicChoice {
         }
         match self.exclude.is_empty() || chosen.count() > 0 {
             true => Ok(()),
-            false => Err(format!("--exclude excludes every selected topic in {of}")),
+            false => Err(format!("The --exclude option excludes every selected topic in {of}")),
         }
     }
 }

@@ -49,7 +49,7 @@ pub(super) fn explained(error: ClientError) -> String {
     match error {
         _ if error.lacks_facts() => "This cluster does not support mirrors: a broker or the controller is not Ottla, \
                                      or runs an earlier version. Check that --bootstrap-server points to the target \
-                                     cluster. The source belongs in --mirror-config"
+                                     cluster, not to the source (which is set in --mirror-config)"
             .into(),
         ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => refusal.message,
         other => other.into(),

@@ -24,8 +24,8 @@ impl EncryptedTopics {
         for source in sources {
             if self.has(client, source).await? && !self.has(client, target).await? {
                 return Ok(Some(format!(
-                    "{source} is encrypted but {target} is not. Set ottla.encrypt=true on {target}. If it is already \
-                     set, you need DescribeConfigs on {target}"
+                    "{source} is encrypted but {target} is not. Set ottla.encrypt=true on {target}. If that setting is \
+                     already true, you need the DescribeConfigs permission on {target} to verify it"
                 )));
             }
         }

@@ -251,9 +251,8 @@ impl RedriveRun<'_> {
         }
         let is_full = || {
             format!(
-                "{}-{partition}: too many scattered records were skipped before offset {}. Their offsets no longer fit \
-                 in group {}, which stores the redrive's progress. Redrive the skipped records, or specify another \
-                 group with --memory",
+                "{}-{partition}: cannot save the redrive's progress at offset {}: the list of skipped records is too \
+                 long to store in group {}. Redrive the skipped records, or specify another group with --memory",
                 plan.topic, offsets.start, plan.memory
             )
         };
@@ -314,7 +313,7 @@ impl RedriveRun<'_> {
         let plan = self.plan;
         let to = plan.to.as_ref().unwrap_or(&origin.topic);
         if to.is_empty() {
-            let remedy = if plan.is_from_console { "choose" } else { "use --to to specify" };
+            let remedy = if plan.is_from_console { "choose" } else { "use the --to option to specify" };
             return Ok(Some(Err(format!("the headers do not identify the original topic; {remedy} a destination"))));
         }
         let count @ 1.. = self.partition_count(to).await? else {

@@ -54,14 +54,15 @@ impl OriginalRecords {
         let topic = &origin.topic;
         Ok(match found {
             None => Err(format!(
-                "the original records are no longer in topic {topic}, and the dead-letter records contain no copy"
+                "the original records are no longer in topic {topic}, and the dead-letter records do not contain \
+                 copies of them"
             )),
             Some(found) if found.is_transactional && self.are_unstable => Err(format!(
                 "the original records in topic {topic} are blocked by an open transaction: try again after it completes"
             )),
             Some(found) if self.is_younger(client, &found, letter).await? => Err(format!(
-                "the records at the original offsets in topic {topic} are newer than the dead-letter records, so they \
-                 may not be the originals. Either the topic was recreated, or its producers use future timestamps"
+                "the records at the original offsets in topic {topic} are newer than their dead-letter records and may \
+                 be unrelated. The topic may have been recreated, or its producers may use future timestamps"
             )),
             Some(found) => Ok(found),
         })

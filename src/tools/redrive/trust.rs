@@ -58,7 +58,8 @@ impl TrustedOrigins {
         let objection = self.of_todays_writers(client, plan, (topic, usage)).await?;
         let earlier = self.suspect_before.get(&partition).map_or(0, |[earlier, _]| *earlier);
         let is_suspect = offset < earlier && !plan.filter.origins.iter().any(|named| named == topic);
-        let why = "an earlier redrive found a producer of dead-letter records without access to the original topic";
+        let why = "during an earlier redrive, a user could write to the dead-letter topic but had no access to the \
+                   original topic";
         Ok(objection.or(is_suspect.then(|| forgery(plan, why, topic, usage))))
     }
 

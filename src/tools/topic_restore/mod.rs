@@ -104,8 +104,9 @@ impl<'a> TopicRestore<'a> {
         self.live.configure(&backup.settings).await?;
         if let count @ 1.. = self.expired_records {
             self.restored.notes.push(format!(
-                "{count} records are older than retention.ms (7 days by default). The next retention check will delete \
-                 them. To keep them, set retention.ms=-1 on the topic now, or restore again with --set retention.ms=-1"
+                "{count} records are older than retention.ms (7 days by default) and will be deleted at the next \
+                 retention check. To keep them, set retention.ms=-1 on the topic now, or restore again with --set \
+                 retention.ms=-1"
             ));
         }
         self.commit_offsets().await;

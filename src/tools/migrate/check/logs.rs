@@ -62,9 +62,10 @@ pub(super) async fn estimate(
     rate: Option<u64>,
     report: &mut MoveReport,
 ) {
-    let Some(sizes) =
-        report.told("data size, and topics hidden from this user", inventory.sizes.as_ref().map_err(Clone::clone))
-    else {
+    let Some(sizes) = report.told(
+        "the data size, and whether any topics are hidden from this user",
+        inventory.sizes.as_ref().map_err(Clone::clone),
+    ) else {
         return;
     };
     let (mut once, mut all) = (0_u64, 0_u64);

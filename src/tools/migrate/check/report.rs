@@ -101,7 +101,7 @@ impl MoveReport {
             return if self.bytes == Some(0) { "none: the topics are empty".into() } else { format!("unknown: {why}") };
         };
         let origin = rate.sample_bytes.map_or("as specified by --rate".into(), |bytes| {
-            format!("measured by reading {} on this machine; the target may be slower", byte_size(bytes))
+            format!("measured by reading {} on this machine; copying to the target may be slower", byte_size(bytes))
         });
         format!("about {} at {}/s, {origin}", time_span(copy_ms), byte_size(rate.bytes_per_second))
     }

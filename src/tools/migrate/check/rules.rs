@@ -33,8 +33,8 @@ macro_rules! rules {
 
 rules! {
     DENIED Blocker "denied" "The user is not authorized to read everything that the mirror needs",
-        "Grant the user Describe and DescribeConfigs on the topics, the groups and the cluster. Also grant Read on the \
-         topics. Alternatively, skip the topics with --exclude.";
+        "Grant the user Describe and DescribeConfigs on the topics, groups and cluster, and Read on the topics. To \
+         skip a topic instead, use --exclude.";
     UNREADABLE Blocker "unreadable" "Some of the data to migrate is unavailable on the source",
         "Bring the brokers and partitions back online and run the check again, or skip the topics with --exclude.";
     HANGING Blocker "hanging-transaction"
@@ -53,10 +53,10 @@ rules! {
         "The source has ACLs, but the target has no authorizer and would allow all requests",
         "Start the target with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer.";
     EXPIRING Blocker "unread-records-expire"
-        "Retention would delete unconsumed records after the migration. Kafka keeps expired records until it can \
-         delete their whole segment. Ottla deletes them sooner, in steps of 1 MiB",
-        "Apply the listed retention setting to each topic on the source. Alternatively, let the consumer groups catch \
-         up, or delete them if they are unused.";
+        "Retention would delete unconsumed records after the migration. Ottla deletes expired records sooner than \
+         Kafka does: 1 MiB at a time, not a whole segment at a time",
+        "Apply the listed retention setting to each topic on the source, or let the consumer groups catch up. If a \
+         group is unused, delete the group.";
     LOST_ENCRYPTION Blocker "lost-encryption"
         "The source encrypts these topics, but the target has no root encryption key",
         "Set ottla.encryption.root.key on the target. To store these topics in plaintext instead, add ottla.encrypt to \
@@ -70,8 +70,8 @@ rules! {
     OLD_SOURCE Task "old-source" "The source is older than Kafka 2.8, or is not Kafka",
         "Test the mirror with one topic and verify the result with `ottla migrate compare`.";
     USERS Task "scram-users" "SCRAM users are not migrated, because no API exposes their credentials",
-        "Create each user with its password on the target (`ottla users`). Alternatively, `ottla import` reads the \
-         credentials from Kafka's disks.";
+        "Recreate each user on the target with `ottla users`. If you migrate with `ottla import` instead, the \
+         credentials are read from Kafka's disks.";
     MISSING_USERS Task "missing-users" "These SCRAM users exist on the source but cannot authenticate on the target",
         "Create each user on the target with the same password and mechanism (`ottla users`).";
     TOKENS Task "delegation-tokens" "Delegation tokens are not migrated",
@@ -85,17 +85,18 @@ rules! {
          plugins.";
     TIERED Task "tiered-storage"
         "The source uses Kafka's tiered storage, whose format Ottla cannot read",
-        "The mirror fetches tiered data through the source's brokers. The size and time estimates do not include that \
-         data. The target's disks must hold all the data until the cutover. After the cutover, Ottla moves data to its \
-         own tiered storage if ottla.tier.url and remote.storage.enable are set.";
+        "The mirror fetches the tiered data through the source's brokers, so the target's disks need space for it \
+         until the cutover. The size and time estimates omit tiered data. To use Ottla's tiered storage after the \
+         cutover, set ottla.tier.url and remote.storage.enable.";
     BROKER_SETTINGS Task "broker-settings" "Broker settings are not migrated, and the target's values may differ",
         "Add the settings that you want to keep to the target's server.properties.";
-    REFUSED_VALUE Task "refused-value" "Ottla rejects these values, so its defaults would apply",
+    REFUSED_VALUE Task "refused-value" "Ottla does not accept the values of these settings and would use its defaults \
+                                        instead",
         "On the source, change these settings to values that Ottla accepts (see `ottla docs configuration`).";
     SHARE_GROUPS Task "share-groups"
         "Share groups with lag may receive acknowledged records again, because only their start offsets are migrated",
-        "Stop the producers and let the groups acknowledge all records before the cutover. This avoids redelivery only \
-         if the source runs Kafka 4.2 or later, which reports share group lag.";
+        "Stop the producers and let the groups acknowledge all records before the cutover. Before Kafka 4.2, the \
+         source does not report share group lag, so records may still be redelivered.";
     LONG_TRANSACTION Task "open-transaction"
         "Some transactions are still open, and the source cannot report whether they are hanging",
         "Run the check again later. A transaction is hanging if it is still open at the same offset after \
@@ -103,43 +104,43 @@ rules! {
     OLD_CLIENTS Task "old-clients"
         "Some consumers appear to use sarama, judging by their client ID. Older sarama releases use API versions that \
          Kafka 4 and Ottla have dropped",
-        "Set ottla.old.request.versions.enable=true on the target. Otherwise, sarama 1.38 cannot commit offsets, even \
-         if you change Config.Version in the client.";
+        "Set ottla.old.request.versions.enable=true on the target. Without this setting, sarama 1.38 cannot commit \
+         offsets, regardless of its Config.Version.";
 
     OLD_VERSIONS Note "old-request-versions"
         "The source supports API versions that Kafka 4 and Ottla have dropped. This check cannot detect whether your \
          clients use them",
-        "Check the JMX metric DeprecatedRequestsPerSec on the source. Before Kafka 3.7, check RequestsPerSec for each \
-         API version instead. If clients use old versions, set ottla.old.request.versions.enable on the target, which \
-         enables most of them.";
+        "Check the source's JMX metric DeprecatedRequestsPerSec (before Kafka 3.7, RequestsPerSec by version). To \
+         accept most of the dropped API versions, set ottla.old.request.versions.enable on the target.";
     OLD_FORMATS Note "old-formats"
         "Some records use message format v0 or v1 (only the first batch of each partition was checked)",
         "The mirror converts these records to message format v2 and preserves their offsets. Clients older than Kafka \
          0.11 cannot read v2.";
     LEFT_OUT Note "settings-left-out" "The mirror does not copy these topic settings",
-        "After the cutover, use `ottla configs` to set any that you need. `ottla docs configuration` lists the \
-         supported settings.";
+        "After the cutover, apply the settings that you need with `ottla configs`. `ottla docs configuration` lists \
+         the supported settings.";
     INHERITED Note "inherited-settings"
         "Some topics rely on source broker defaults that differ from Ottla's defaults",
-        "Where the target's default differs, the mirror copies the source's value as a topic override. To give new \
-         topics the same values, change the target's defaults.";
+        "The mirror preserves the source's defaults by setting them as overrides on each mirrored topic. To apply them \
+         to new topics too, change the target's broker defaults.";
     NO_EFFECT Note "no-effect" "These settings have no effect in Ottla",
-        "See `ottla docs configuration`, which gives the reason for each setting that Ottla recognizes but ignores.";
+        "Run `ottla docs configuration` to see why Ottla ignores each of these settings.";
     FUTURE_TIMESTAMPS Note "future-timestamps"
         "Like Kafka 4, Ottla rejects new records with timestamps more than one hour in the future",
         "If your producers use timestamps that far in the future, increase log.message.timestamp.after.max.ms on the \
          target.";
     EXCLUDED Note "excluded-topics" "These topics are excluded and will not be migrated",
-        "To migrate these topics, change --exclude. Then set the mirror's topics.exclude to the same patterns.";
+        "To migrate these topics, change the --exclude patterns so that they no longer match. Use the same patterns in \
+         the mirror's topics.exclude setting.";
     EXPIRING_READ Note "records-expire"
-        "After the migration, retention will delete old records that no consumer group is waiting for. The counts are \
-         approximate",
+        "After the migration, retention will delete old records that no consumer group still needs (counts are \
+         approximate)",
         "To keep these records, apply the listed retention setting to each topic on the source.";
     FENCES Note "fences" "These ACLs deny Write to all users",
-        "The mirror assumes that these ACLs were added to stop producers for the cutover, and skips them. It does copy \
-         an ACL that existed before the mirror and covers only some topics.";
+        "The mirror skips these ACLs, assuming that you added them to stop producers for the cutover. An ACL on \
+         specific topics is still copied if it predates the mirror.";
     MIRRORED Note "already-there"
-        "These topics already exist on the target with the same topic IDs: they were mirrored or imported",
+        "These topics were already mirrored or imported: they exist on the target with the same topic IDs",
         "Run `ottla migrate compare` to verify that these topics were copied completely.";
     FEWER_REPLICAS Task "fewer-replicas"
         "Some topics have more replicas than the target has brokers, so their replication factor will be reduced",

@@ -76,7 +76,7 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
             .leave_out(topic, "excluded by --exclude, or by topics.include or topics.exclude in the source's settings")
     });
     if let Err(error) = &source.sizes {
-        let why = format!("cannot check for hidden topics or groups: {}", String::from(error.clone()));
+        let why = format!("cannot check whether ACLs hide any topics or groups: {}", String::from(error.clone()));
         report.leave_out("source topics and groups hidden from this user", why);
     }
     for topic in source.topics.iter().filter(|topic| !target.hidden.contains(&topic.name)) {

@@ -249,8 +249,8 @@ impl PartitionWalk {
             self.differs(lone_kind(lone.holder), lone.offset, detail);
         }
         for (count, why) in [
-            (explained, "removed by compaction on the other side"),
-            (unchecked, "compaction may have removed them on the other side, but this was not checked"),
+            (explained, "removed by compaction in the other cluster"),
+            (unchecked, "possibly removed by compaction in the other cluster, but this was not checked"),
         ] {
             if count > 0 {
                 self.found.leave_out(&self.name, format_args!("{} on one side only: {why}", counted(count, "record")));
