@@ -60,7 +60,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         ListGroupOverviews::NAME => run(ctx, json, groups::list).await,
         GroupPageInquiry::NAME => run(ctx, json, groups::page).await,
         InspectGroup::NAME => run(ctx, json, groups::inspect).await,
-        FindUnread::NAME => run(ctx, json, groups::unread).await,
+        FindUnread::NAME => Box::pin(run(ctx, json, groups::unread)).await,
         RolesInquiry::NAME => run(ctx, json, roles::answer).await,
         ClientsInquiry::NAME => run(ctx, json, clients::answer).await,
         RefusalsInquiry::NAME => run(ctx, json, refusals::answer).await,
