@@ -6,6 +6,7 @@
 import json
 import random
 import shutil
+import statistics
 import tarfile
 import tempfile
 import time
@@ -159,16 +160,25 @@ def fill_runs(bed: Bed, rounds: int) -> None:
             log(f"{bed.offset('t', LATEST) * PARTITIONS} runs")
 
 
-def largest_point_bytes(bed: Bed) -> int:
-    """The metadata gains runs until some move to an index. This is the largest restore point of one such cycle."""
-    sizes = []
-    for _round in range(12):
+def over_a_cycle(bed: Bed) -> tuple[float, float, int]:
+    """The mean start time and memory, and the largest restore point, over restarts between rounds of uploads.
+
+    The metadata gains runs until some move to an index, and its log grows until a snapshot replaces it. A single
+    restart would measure the position in these two cycles, which are the same at any size.
+    """
+    (node,), samples = bed.nodes, []
+    for _round in range(36):
         fill_runs(bed, 1)
         bed.await_uploaded("t", PARTITIONS - 1)
         before = max(bed.store.objects("restore"))
         until("a restore point", lambda old=before: max(bed.store.objects("restore")) > old)  # type: ignore[misc]
-        sizes.append(point_bytes(bed))
-    return max(sizes)
+        point = point_bytes(bed)
+        assert node.stop() == 0
+        samples.append((node.start(), node.memory_bytes(), point))
+        until("a read", lambda: bed.fetch("t", 300)["records"])
+    log(f"starts: {[(round(start_s, 2), memory >> 20) for start_s, memory, _ in samples]}")
+    starts, memories, points = zip(*samples, strict=True)
+    return statistics.mean(starts), statistics.mean(memories), max(points)
 
 
 @pytest.mark.full
@@ -182,20 +192,13 @@ def test_ten_times_the_runs(work: Path, report: Report) -> None:
         for name, rounds in (("1M", 1000), ("10M", 9000)):
             fill_runs(bed, rounds)
             until("the runs leave the metadata", lambda: point_bytes(bed) < 1_500_000)
-            starts, point = [], largest_point_bytes(bed)
             # The fill's own batches would count towards the start, if the disk still had them.
             until("the batches leave the disk", lambda: bed.offset("t", EARLIEST_LOCAL) == bed.offset("t", LATEST)
                   and sum(file.stat().st_size for file in node.data.rglob("*.values")) < 2 << 20)
-            for _start in range(5):
-                assert node.stop() == 0
-                starts.append((node.start(), node.memory_bytes()))
-            end = bed.offset("t", LATEST)
-            until("a read", lambda at=end // 3: bed.fetch("t", at)["records"])  # type: ignore[misc]
-            start_s, memory = (sorted(column)[2] for column in zip(*starts, strict=True))
-            figures.append((start_s, memory, point))
+            figures.append(over_a_cycle(bed))
             for what, value, unit in zip(("start", "memory", "restore-point"), figures[-1], "sBB", strict=True):
                 report.figure(f"{name}-runs-{what}", round(value, 2), unit)
-        assert all(large <= 1.5 * small for small, large in zip(*figures, strict=True)), figures
+        assert all(max(pair) <= 1.5 * min(pair) for pair in zip(*figures, strict=True)), figures
 
 
 def write_old_tier() -> None:
