@@ -4,15 +4,15 @@ use std::sync::Arc;
 
 use crate::call::RegistryDecision;
 use crate::content::{LATEST, SchemaContent, schema_cost};
-use crate::framing::{Framed, prefix};
 use crate::reads::{find_id, find_version, readable};
 use crate::registering::{SchemaRequest, SentSchema, SubjectView};
 use crate::registry::{Freshness, SchemaRegistry};
 use crate::state::{RegistryState, Stored};
 use crate::subject::{self, SubjectRights};
 use crate::worker::{LinkedSchema, SchemaWorker};
+use crate::{Framed, SchemaRef};
 use ottla_schemas::json::Json;
-use ottla_schemas::{SchemaError, SchemaType, Strictness};
+use ottla_schemas::{JsonStyle, ParsedSchema, SchemaError, SchemaType, Strictness};
 use ottla_web::{Caller, Operation, WebError};
 
 /// How a request names a schema.
@@ -58,10 +58,7 @@ impl SchemaRegistry {
                 self.found(freshness, |state| find_id(rights, state, (&state.aliased(&subject), id))).await
             }
             WantedSchema::Guid(guid) => {
-                self.found(Freshness::Any, |state| {
-                    readable(rights, state.with_guid(guid), crate::SchemaRef::Guid(guid))
-                })
-                .await
+                self.found(Freshness::Any, |state| readable(rights, state.with_guid(guid), SchemaRef::Guid(guid))).await
             }
             WantedSchema::Version { subject, version } => {
                 let (subject, version) = (subject::normalized(subject), version.unwrap_or(LATEST));
@@ -146,15 +143,49 @@ impl FoundSchema {
 impl SchemaWorker {
     /// A key or a value with the id of its schema in front. Each record has a budget of its own.
     pub fn encode(&mut self, schema: &FoundSchema, value: &Json) -> Result<Vec<u8>, SchemaError> {
-        let mut framed = prefix(schema.id, schema.schema_type);
+        let mut framed = SchemaRef::Id(schema.id).prefix(schema.schema_type, &[]);
         self.convert(&schema.linked, |codec, budget| codec.encode(value, &mut framed, budget))?;
         Ok(framed)
     }
 
     /// Appends a key or a value as JSON.
     pub fn decode(&mut self, schema: &FoundSchema, framed: &Framed<'_>, out: &mut String) -> Result<(), SchemaError> {
+        self.decode_as(JsonStyle::Exact, schema, framed, out).map(drop)
+    }
+
+    /// Appends the payload for readable JSON. `indexes` name a Protobuf message.
+    pub fn encode_readable(
+        &mut self,
+        schema: &FoundSchema,
+        (value, indexes): (&Json, &[i32]),
+        out: &mut Vec<u8>,
+    ) -> Result<(), SchemaError> {
+        self.convert(&schema.linked, |codec, budget| codec.encode_as(JsonStyle::Readable, value, indexes, out, budget))
+    }
+
+    /// Appends a key or a value as JSON in either style, and returns the indexes of its Protobuf message.
+    pub fn decode_as(
+        &mut self,
+        style: JsonStyle,
+        schema: &FoundSchema,
+        framed: &Framed<'_>,
+        out: &mut String,
+    ) -> Result<Vec<i32>, SchemaError> {
         let (indexes, payload) = framed.open(schema.schema_type)?;
-        self.convert(&schema.linked, |codec, budget| codec.decode(payload, &indexes, out, budget))
+        self.convert(&schema.linked, |codec, budget| codec.decode_as(style, payload, &indexes, out, budget))?;
+        Ok(indexes)
+    }
+
+    /// An example of a record in readable JSON, whose dates and times are `now_s`.
+    pub fn example(&mut self, schema: &FoundSchema, indexes: &[i32], now_s: i64) -> Result<String, SchemaError> {
+        let mut text = String::new();
+        self.convert(&schema.linked, |codec, budget| codec.example(indexes, now_s, &mut text, budget))?;
+        Ok(text)
+    }
+
+    /// The parsed form of a schema, which knows the names of its Protobuf messages.
+    pub fn parsed(&mut self, schema: &FoundSchema) -> Result<ParsedSchema, SchemaError> {
+        self.cached(&schema.linked).map(|cached| cached.parsed.clone()).map_err(|why| SchemaError(why.message))
     }
 }
 

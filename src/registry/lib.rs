@@ -29,7 +29,6 @@ mod entry;
 mod errors;
 mod finding;
 mod follower;
-mod framing;
 mod inline_tags;
 mod reads;
 mod record;
@@ -51,7 +50,7 @@ mod writer;
 
 pub use finding::{FoundSchema, WantedSchema};
 pub use follower::RegistryParts;
-pub use framing::{Framed, SchemaRef};
+pub use ottla_schemas::{Framed, SchemaRef};
 pub use registry::{RegistryFigures, SchemaRegistry};
 pub use snapshot::RegistrySnapshot;
 pub use worker::SchemaWorker;

@@ -7,8 +7,8 @@ use std::sync::Arc;
 
 use serde::de::DeserializeOwned;
 
+use crate::SchemaRef;
 use crate::finding::FoundSchema;
-use crate::framing::SchemaRef;
 use crate::reads::{find_id, readable};
 use crate::registry::{Freshness, SchemaRegistry};
 use crate::routes::reading_route;

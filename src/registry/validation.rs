@@ -10,11 +10,11 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use crate::framing::{Framed, SchemaRef};
 use crate::record_names::NameSource;
 use crate::registry::SchemaRegistry;
 use crate::state::RegistryState;
 use crate::worker::SchemaWorker;
+use crate::{Framed, SchemaRef};
 use ottla_base::env::BoxFuture;
 use ottla_base::error::ErrorCode;
 use ottla_config::SubjectStrategy;

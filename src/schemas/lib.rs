@@ -4,6 +4,7 @@
 //! Main modules:
 //! * `avro`, `json_schema` and `protobuf` implement the three formats.
 //! * `parsed` provides one interface to all of them.
+//! * `framing` reads and writes the schema ID of a record.
 //! * `budget` limits the work that one request may cause.
 //!
 //! Invariants:
@@ -16,6 +17,8 @@
 
 mod avro;
 mod budget;
+mod decimal;
+mod framing;
 pub mod json;
 mod json_schema;
 mod parsed;
@@ -23,5 +26,6 @@ mod protobuf;
 mod terms;
 
 pub use budget::{STACK_BYTES, WorkBudget};
+pub use framing::{Framed, SchemaRef};
 pub use parsed::{ParsedSchema, RecordCodec};
-pub use terms::{ComparisonPolicy, Incompatibility, Referenced, SchemaError, SchemaType, Strictness};
+pub use terms::{ComparisonPolicy, Incompatibility, JsonStyle, Referenced, SchemaError, SchemaType, Strictness};

@@ -7,7 +7,7 @@ use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::json_schema::{JsonCodec, JsonSchema};
 use crate::protobuf::{ProtobufCodec, ProtobufSchema};
-use crate::terms::{ComparisonPolicy, Incompatibility, Referenced, SchemaError, SchemaType, Strictness};
+use crate::terms::{ComparisonPolicy, Incompatibility, JsonStyle, Referenced, SchemaError, SchemaType, Strictness};
 
 /// A schema with all that it refers to. Cheap to clone.
 #[derive(Clone)]
@@ -20,7 +20,7 @@ enum AnySchema {
     Protobuf(Arc<ProtobufSchema>),
 }
 
-/// Translates between the JSON of the REST proxy and the payload of a record.
+/// Translates between JSON and the payload of a record.
 pub struct RecordCodec(AnyCodec);
 
 enum AnyCodec {
@@ -95,6 +95,24 @@ impl ParsedSchema {
         each!(AnySchema, &self.0, schema => schema.record_name(indexes))
     }
 
+    /// The full name and the indexes of each Protobuf message, outer ones first. The other formats have none.
+    pub fn message_types(&self) -> Vec<(String, Vec<i32>)> {
+        if let AnySchema::Protobuf(schema) = &self.0 { schema.message_types() } else { Vec::new() }
+    }
+
+    /// The indexes of the Protobuf message whose full name is `name`, or is the only one to end with it.
+    pub fn message_named(&self, name: &str) -> Result<Vec<i32>, SchemaError> {
+        let (all, suffix) = (self.message_types(), format!(".{name}"));
+        let short: Vec<_> = all.iter().filter(|(full, _)| full.ends_with(&suffix)).collect();
+        let found = all.iter().find(|(full, _)| full == name).or(short.first().copied().filter(|_| short.len() == 1));
+        found.map(|(_, indexes)| indexes.clone()).ok_or_else(|| {
+            SchemaError(match Vec::from_iter(all.iter().take(20).map(|(full, _)| &**full)).join(", ") {
+                names if names.is_empty() => "only a Protobuf schema has message types".into(),
+                names => format!("\"{name:.200}\" does not identify a message type; the schema defines {names}"),
+            })
+        })
+    }
+
     /// True if the outermost record, object or first message has this field: for `validateFields`.
     pub fn has_field(&self, name: &str) -> bool {
         each!(AnySchema, &self.0, schema => schema.has_field(name))
@@ -113,7 +131,23 @@ impl ParsedSchema {
 impl RecordCodec {
     /// Appends the payload for `value`, without id and message indexes. Protobuf takes the file's first message.
     pub fn encode(&self, value: &Json, out: &mut Vec<u8>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
-        each!(AnyCodec, &self.0, codec => codec.encode(value, out, budget))
+        self.encode_as(JsonStyle::Exact, value, &[], out, budget)
+    }
+
+    /// As [`RecordCodec::encode`], in either style and for any Protobuf message. After an error, `out` is unchanged.
+    pub fn encode_as(
+        &self,
+        style: JsonStyle,
+        value: &Json,
+        indexes: &[i32],
+        out: &mut Vec<u8>,
+        budget: &mut WorkBudget,
+    ) -> Result<(), SchemaError> {
+        match &self.0 {
+            AnyCodec::Avro(codec) => codec.encode(style, value, out, budget),
+            AnyCodec::Json(codec) => codec.encode(value, out, budget),
+            AnyCodec::Protobuf(codec) => codec.encode_as(style, value, indexes, out, budget),
+        }
     }
 
     /// Appends the JSON text of a payload. `indexes` name the Protobuf message; none stands for the first.
@@ -124,6 +158,33 @@ impl RecordCodec {
         out: &mut String,
         budget: &mut WorkBudget,
     ) -> Result<(), SchemaError> {
-        each!(AnyCodec, &self.0, codec => codec.decode(payload, indexes, out, budget))
+        self.decode_as(JsonStyle::Exact, payload, indexes, out, budget)
+    }
+
+    /// As [`RecordCodec::decode`], in either style.
+    pub fn decode_as(
+        &self,
+        style: JsonStyle,
+        payload: &[u8],
+        indexes: &[i32],
+        out: &mut String,
+        budget: &mut WorkBudget,
+    ) -> Result<(), SchemaError> {
+        match &self.0 {
+            AnyCodec::Avro(codec) => codec.decode(style, payload, out, budget),
+            AnyCodec::Json(codec) => codec.decode(payload, indexes, out, budget),
+            AnyCodec::Protobuf(codec) => codec.decode_as(style, payload, indexes, out, budget),
+        }
+    }
+
+    /// Appends an example of a record in readable JSON, whose dates and times are `now_s` seconds after the epoch.
+    pub fn example(
+        &self,
+        indexes: &[i32],
+        now_s: i64,
+        out: &mut String,
+        budget: &mut WorkBudget,
+    ) -> Result<(), SchemaError> {
+        each!(AnyCodec, &self.0, codec => codec.example(indexes, now_s, out, budget))
     }
 }

@@ -38,6 +38,16 @@ pub struct Referenced<'a> {
     pub text: &'a str,
 }
 
+/// The JSON that stands for a record.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum JsonStyle {
+    /// That of Confluent's REST proxy and console tools: Avro's JSON encoding, or Protobuf's JSON mapping.
+    Exact,
+    /// For people: decimals, dates and times as they are written, unions without their type, and the field names of the
+    /// schema. Input may omit fields that have a default.
+    Readable,
+}
+
 /// How closely a schema is checked.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum Strictness {

@@ -1,12 +1,16 @@
-//! From Avro's binary encoding to its JSON one, as Java's `JsonEncoder` writes it. Bytes behind the value are ignored.
+//! From Avro's binary encoding to readable JSON, or to its JSON encoding as Java's `JsonEncoder` writes it. Bytes behind
+//! the value are ignored.
 //!
 //! Invariants: the text is no deeper than [`Json::DEPTH_MAX`], and its size is bounded by that of the payload, although
 //! nulls and empty records take no bytes. Nothing is allocated for a count or a length that the payload only claims.
 
 use std::fmt::Write;
 
+use super::logical::AvroLogical;
+use super::readable::JsonShape;
 use super::types::{AvroId, AvroKind, AvroTypes};
 use crate::budget::WorkBudget;
+use crate::decimal::Decimal;
 use crate::json::{Json, java_double, write_string};
 use crate::terms::SchemaError;
 
@@ -14,17 +18,19 @@ use crate::terms::SchemaError;
 const TEXT_BYTES_FREE: usize = 1 << 20;
 const TEXT_BYTES_PER_BYTE: usize = 256;
 
+/// With the `logical` type of each node, the JSON is readable.
 pub(super) fn decode(
     types: &AvroTypes,
+    logical: Option<&[Option<AvroLogical>]>,
     payload: &[u8],
     out: &mut String,
     budget: &mut WorkBudget,
 ) -> Result<(), SchemaError> {
     let (start, text_bytes_max) = (out.len(), TEXT_BYTES_FREE + TEXT_BYTES_PER_BYTE * payload.len());
-    let mut decoder = AvroDecoder { types, rest: payload, out, start, text_bytes_max, paid_bytes: 0, budget };
+    let mut decoder = AvroDecoder { types, logical, rest: payload, out, start, text_bytes_max, paid_bytes: 0, budget };
     let result = match types[types.root].kind {
         // Confluent's serializers write a record that is nothing but bytes without their length.
-        AvroKind::Bytes => decoder.code_points(payload.len()),
+        AvroKind::Bytes => decoder.bytes(types.root, payload.len()),
         _ => decoder.value(types.root, 0),
     };
     result.map_err(|error| SchemaError(format!("at byte {}: {error}", payload.len() - decoder.rest.len())))
@@ -32,6 +38,7 @@ pub(super) fn decode(
 
 struct AvroDecoder<'a> {
     types: &'a AvroTypes,
+    logical: Option<&'a [Option<AvroLogical>]>,
     rest: &'a [u8],
     out: &'a mut String,
     /// Where this record's text begins in `out`.
@@ -59,14 +66,22 @@ impl<'a> AvroDecoder<'a> {
                 if matches!(kind, AvroKind::Int) && i32::try_from(number).is_err() {
                     return Err(SchemaError(format!("{number} is too large for an int")));
                 }
-                _ = write!(self.out, "{number}");
+                match self.logical_of(id) {
+                    Some(AvroLogical::Temporal(temporal)) if let Some(text) = temporal.text(number) => {
+                        self.out.extend(["\"", &text, "\""]);
+                    }
+                    _ => _ = write!(self.out, "{number}"),
+                }
+            }
+            AvroKind::Float if self.logical.is_some() => {
+                self.array().map(|bytes| self.double(f32::from_le_bytes(bytes)))?
             }
             // Java prints a float with the digits of a double, and adds a zero to make it one.
             AvroKind::Float => self.array().map(|bytes| self.double(f64::from(f32::from_le_bytes(bytes)) + 0.0))?,
             AvroKind::Double => self.array().map(|bytes| self.double(f64::from_le_bytes(bytes)))?,
             AvroKind::String => self.string()?,
-            AvroKind::Bytes => self.length().and_then(|length| self.code_points(length))?,
-            AvroKind::Fixed(size) => self.code_points(*size)?,
+            AvroKind::Bytes => self.length().and_then(|length| self.bytes(id, length))?,
+            AvroKind::Fixed(size) => self.bytes(id, *size)?,
             AvroKind::Enum(symbols) => write_string(self.choice(&symbols.symbols, "symbol")?, self.out),
             AvroKind::Array(item) => self.blocks(['[', ']'], |this| this.value(*item, depth + 1))?,
             AvroKind::Map(item) => self.blocks(['{', '}'], |this| {
@@ -76,6 +91,7 @@ impl<'a> AvroDecoder<'a> {
             })?,
             AvroKind::Union(branches) => match *self.choice(branches, "branch")? {
                 branch if matches!(types[branch].kind, AvroKind::Null) => self.out.push_str("null"),
+                branch if self.logical.is_some() => self.plain_branch(branches, branch, depth)?,
                 branch => self.object([(types[branch].label(), branch)].into_iter(), depth)?,
             },
             AvroKind::Record(record) => {
@@ -83,6 +99,32 @@ impl<'a> AvroDecoder<'a> {
             }
         }
         self.pay()
+    }
+
+    fn logical_of(&self, id: AvroId) -> Option<AvroLogical> {
+        self.logical?[id]
+    }
+
+    /// Names the branch only if the value alone could be read as another one.
+    fn plain_branch(&mut self, branches: &[AvroId], chosen: AvroId, depth: usize) -> Result<(), SchemaError> {
+        let (types, start) = (self.types, self.out.len());
+        self.value(chosen, depth + 1)?;
+        let text = &self.out[start..];
+        let (shape, key) = (JsonShape::of_text(text), text.strip_prefix("{\""));
+        let is_rival = |id: &AvroId| {
+            let is_named =
+                key.and_then(|key| key.strip_prefix(types[*id].label())).is_some_and(|rest| rest.starts_with('"'));
+            is_named || *id != chosen && shape.fits(&types[*id].kind, self.logical_of(*id))
+        };
+        if branches.iter().any(is_rival) {
+            let mut opening = String::from("{");
+            write_string(types[chosen].label(), &mut opening);
+            opening.push(':');
+            self.budget.spend(text.len() / 256)?;
+            self.out.insert_str(start, &opening);
+            self.out.push('}');
+        }
+        self.budget.spend(branches.len() / 4)
     }
 
     fn object(&mut self, members: impl Iterator<Item = (&'a str, AvroId)>, depth: usize) -> Result<(), SchemaError> {
@@ -132,8 +174,8 @@ impl<'a> AvroDecoder<'a> {
         self.budget.spend_text(unpaid)
     }
 
-    fn double(&mut self, number: f64) {
-        let quote = if number.is_finite() { "" } else { "\"" };
+    fn double<F: std::fmt::LowerExp + Into<f64> + Copy>(&mut self, number: F) {
+        let quote = if number.into().is_finite() { "" } else { "\"" };
         self.out.push_str(quote);
         java_double(number, self.out);
         self.out.push_str(quote);
@@ -145,9 +187,18 @@ impl<'a> AvroDecoder<'a> {
         Ok(())
     }
 
-    fn code_points(&mut self, length: usize) -> Result<(), SchemaError> {
-        let text: String = self.take(length)?.iter().map(|&byte| char::from(byte)).collect();
-        write_string(&text, self.out);
+    fn bytes(&mut self, id: AvroId, length: usize) -> Result<(), SchemaError> {
+        let bytes = self.take(length)?;
+        match self.logical_of(id) {
+            Some(AvroLogical::Decimal { scale, .. }) => {
+                let too_long = || SchemaError(format!("a decimal of {length} bytes is too long"));
+                Decimal::of_bytes(bytes, scale).ok_or_else(too_long)?.write(self.out);
+            }
+            Some(AvroLogical::Uuid) if let Ok(uuid) = uuid::Uuid::from_slice(bytes) => {
+                _ = write!(self.out, "\"{uuid}\"")
+            }
+            _ => write_string(&String::from_iter(bytes.iter().map(|&byte| char::from(byte))), self.out),
+        }
         Ok(())
     }
 

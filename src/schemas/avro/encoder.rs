@@ -1,46 +1,51 @@
 //! From Avro's JSON encoding to its binary one, as Java's `JsonDecoder` reads it: a union names its branch, and every
-//! field must be there, even one with a default.
+//! field must be there, even one with a default. `readable` has the rules that differ for readable JSON.
 //!
 //! Invariant: the recursion follows the nesting of the value.
 
 use std::collections::BTreeMap;
 
 use super::defaults::NOT_FINITE;
+use super::readable::AvroInput;
 use super::types::{AvroId, AvroKind, AvroRecord, AvroTypes, clipped, name_steps};
 use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::terms::SchemaError;
 
-pub(super) fn encode(
-    types: &AvroTypes,
-    value: &Json,
-    out: &mut Vec<u8>,
-    budget: &mut WorkBudget,
-) -> Result<(), SchemaError> {
-    let mut encoder = AvroEncoder { types, out, failed_in: Vec::new(), budget };
-    let result = match (&types[types.root].kind, value) {
-        // Confluent's serializers write a record that is nothing but bytes without their length.
-        (AvroKind::Bytes, Json::String(text)) => encoder.code_points(text),
-        _ => encoder.value(types.root, value),
-    };
-    result.map_err(|error| {
-        let path: String = encoder.failed_in.iter().rev().map(|part| format!("/{part}")).collect();
-        if path.is_empty() { error } else { SchemaError(format!("at {}: {error}", clipped(&path))) }
-    })
-}
-
-struct AvroEncoder<'a> {
-    types: &'a AvroTypes,
-    out: &'a mut Vec<u8>,
+pub(super) struct AvroEncoder<'a> {
+    pub types: &'a AvroTypes,
+    pub input: AvroInput<'a>,
+    pub out: &'a mut Vec<u8>,
     /// The path to the value that was refused, from its end.
-    failed_in: Vec<String>,
-    budget: &'a mut WorkBudget,
+    pub failed_in: Vec<String>,
+    pub budget: &'a mut WorkBudget,
 }
 
-impl AvroEncoder<'_> {
-    fn value(&mut self, id: AvroId, value: &Json) -> Result<(), SchemaError> {
+impl<'a> AvroEncoder<'a> {
+    pub fn new(types: &'a AvroTypes, input: AvroInput<'a>, out: &'a mut Vec<u8>, budget: &'a mut WorkBudget) -> Self {
+        AvroEncoder { types, input, out, failed_in: Vec::new(), budget }
+    }
+
+    /// Appends a whole record. The error names the path of the value that does not fit.
+    pub fn root(mut self, value: &Json) -> Result<(), SchemaError> {
+        let root = self.types.root;
+        // Confluent's serializers write a record that is nothing but bytes without their length.
+        if matches!(self.types[root].kind, AvroKind::Bytes)
+            && let Json::String(text) = self.underlying(root, value)?.as_ref().unwrap_or(value)
+        {
+            return self.code_points(text);
+        }
+        self.value(root, value).map_err(|error| {
+            let path: String = self.failed_in.iter().rev().map(|part| format!("/{part}")).collect();
+            if path.is_empty() { error } else { SchemaError(format!("at {}: {error}", clipped(&path))) }
+        })
+    }
+
+    pub fn value(&mut self, id: AvroId, value: &Json) -> Result<(), SchemaError> {
         self.budget.spend(1)?;
-        let node = &self.types[id];
+        let underlying = self.underlying(id, value)?;
+        let value = underlying.as_ref().unwrap_or(value);
+        let (node, is_exact) = (&self.types[id], matches!(self.input, AvroInput::Exact));
         let misfit = || SchemaError(format!("Expected {}. Got {}", clipped(node.label()), clipped(&value.to_string())));
         match (&node.kind, value) {
             (AvroKind::Null, Json::Null) => {}
@@ -77,8 +82,10 @@ impl AvroEncoder<'_> {
                 }
                 self.count(0);
             }
-            (AvroKind::Union(branches), _) => self.union(branches, value)?,
-            (AvroKind::Record(record), Json::Object(members)) => self.record(record, members)?,
+            (AvroKind::Union(branches), _) if is_exact => self.union(branches, value)?,
+            (AvroKind::Union(branches), _) => self.plain_union(branches, value)?,
+            (AvroKind::Record(record), Json::Object(members)) if is_exact => self.record(record, members)?,
+            (AvroKind::Record(record), Json::Object(members)) => self.record_with_defaults(record, members)?,
             _ => return Err(misfit()),
         }
         Ok(())
@@ -130,11 +137,11 @@ impl AvroEncoder<'_> {
         }
     }
 
-    fn member(&mut self, key: &str, id: AvroId, value: &Json) -> Result<(), SchemaError> {
+    pub fn member(&mut self, key: &str, id: AvroId, value: &Json) -> Result<(), SchemaError> {
         self.value(id, value).inspect_err(|_| self.failed_in.push(clipped(key).into()))
     }
 
-    fn string(&mut self, text: &str) -> Result<(), SchemaError> {
+    pub fn string(&mut self, text: &str) -> Result<(), SchemaError> {
         self.budget.spend(text.len() / 16)?;
         self.count(text.len());
         self.out.extend_from_slice(text.as_bytes());
@@ -158,11 +165,11 @@ impl AvroEncoder<'_> {
         }
     }
 
-    fn count(&mut self, count: usize) {
+    pub fn count(&mut self, count: usize) {
         self.long(count as i64);
     }
 
-    fn long(&mut self, number: i64) {
+    pub fn long(&mut self, number: i64) {
         let mut zigzag = ((number << 1) ^ (number >> 63)) as u64;
         while zigzag >= 0x80 {
             self.out.push(zigzag as u8 | 0x80);

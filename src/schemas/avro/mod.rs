@@ -5,26 +5,36 @@ mod compatibility;
 mod decoder;
 mod defaults;
 mod encoder;
+mod example;
+mod logical;
 mod parser;
 mod printer;
+mod readable;
 #[cfg(test)]
 mod tests;
 mod types;
 
 use std::sync::Arc;
 
+use encoder::AvroEncoder;
+use logical::AvroLogical;
 use printer::AvroForm;
+use readable::AvroInput;
 use types::{AvroKind, AvroTypes};
 
 use crate::budget::WorkBudget;
 use crate::json::Json;
-use crate::terms::{Incompatibility, Referenced, SchemaError, Strictness};
+use crate::terms::{Incompatibility, JsonStyle, Referenced, SchemaError, Strictness};
 
 /// An Avro schema with the types of all that it refers to.
 pub(crate) struct AvroSchema(AvroTypes);
 
-/// Translates between Avro's JSON encoding and its binary one.
-pub(crate) struct AvroCodec(Arc<AvroSchema>);
+/// Translates between JSON and Avro's binary encoding.
+pub(crate) struct AvroCodec {
+    schema: Arc<AvroSchema>,
+    /// Of each node.
+    logical: Vec<Option<AvroLogical>>,
+}
 
 impl AvroSchema {
     pub(crate) fn parse(
@@ -64,24 +74,47 @@ impl AvroSchema {
 
 impl AvroCodec {
     pub(crate) fn new(schema: &Arc<AvroSchema>, _: &mut WorkBudget) -> Result<Self, SchemaError> {
-        Ok(AvroCodec(schema.clone()))
+        Ok(AvroCodec { schema: schema.clone(), logical: schema.0.nodes.iter().map(AvroLogical::of).collect() })
     }
 
     /// After an error, `out` is as it was.
-    pub(crate) fn encode(&self, value: &Json, out: &mut Vec<u8>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
+    pub(crate) fn encode(
+        &self,
+        style: JsonStyle,
+        value: &Json,
+        out: &mut Vec<u8>,
+        budget: &mut WorkBudget,
+    ) -> Result<(), SchemaError> {
         let start = out.len();
-        encoder::encode(&self.0.0, value, out, budget).inspect_err(|_| out.truncate(start))
+        let input = if style == JsonStyle::Readable { AvroInput::Readable(&self.logical) } else { AvroInput::Exact };
+        AvroEncoder::new(&self.schema.0, input, out, budget).root(value).inspect_err(|_| out.truncate(start))
     }
 
     /// After an error, `out` is as it was.
     pub(crate) fn decode(
         &self,
+        style: JsonStyle,
         payload: &[u8],
-        _indexes: &[i32],
         out: &mut String,
         budget: &mut WorkBudget,
     ) -> Result<(), SchemaError> {
         let start = out.len();
-        decoder::decode(&self.0.0, payload, out, budget).inspect_err(|_| out.truncate(start))
+        let logical = (style == JsonStyle::Readable).then_some(&*self.logical);
+        decoder::decode(&self.schema.0, logical, payload, out, budget).inspect_err(|_| out.truncate(start))
+    }
+
+    pub(crate) fn example(
+        &self,
+        _indexes: &[i32],
+        now_s: i64,
+        out: &mut String,
+        budget: &mut WorkBudget,
+    ) -> Result<(), SchemaError> {
+        let (types, mut payload) = (&self.schema.0, Vec::new());
+        if !matches!(types[types.root].kind, AvroKind::Bytes) {
+            let mut encoder = AvroEncoder::new(types, AvroInput::Readable(&self.logical), &mut payload, budget);
+            encoder.example(types.root, now_s, &mut Vec::new())?;
+        }
+        self.decode(JsonStyle::Readable, &payload, out, budget)
     }
 }

@@ -6,6 +6,7 @@ use jsonschema::{Draft, PatternOptions, PatternSyntax, ValidationError, Validato
 
 use super::JsonSchema;
 use super::documents::{JsonDocuments, parse_counted, parse_references};
+use super::example::JsonExample;
 use super::findings::clipped;
 use super::flattening::{FlatJsonSchema, flatten};
 use super::pattern::{AUTOMATON_BYTES_MAX, BACKTRACK_LIMITS, CACHE_BYTES_MAX};
@@ -15,6 +16,7 @@ use crate::json::Json;
 use crate::terms::SchemaError;
 
 pub(crate) struct JsonCodec {
+    schema: Arc<JsonSchema>,
     /// The validator and how many of its subschemas may follow each other on one value, or why there is none. Records
     /// can be read without it.
     validator: Result<(Validator, usize), SchemaError>,
@@ -26,7 +28,7 @@ impl JsonCodec {
         let references = parse_references(&schema.references, budget)?;
         let validator = flatten(JsonDocuments::new(&root, &references, budget)?, budget).and_then(compile);
         budget.spend(0)?;
-        Ok(JsonCodec { validator })
+        Ok(JsonCodec { schema: schema.clone(), validator })
     }
 
     pub(crate) fn encode(&self, value: &Json, out: &mut Vec<u8>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
@@ -58,6 +60,18 @@ impl JsonCodec {
         let text =
             str::from_utf8(payload).map_err(|why| SchemaError(format!("the record is not valid UTF-8: {why}")))?;
         Json::parse(text)?.write(out);
+        Ok(())
+    }
+
+    pub(crate) fn example(
+        &self,
+        _indexes: &[i32],
+        now_s: i64,
+        out: &mut String,
+        budget: &mut WorkBudget,
+    ) -> Result<(), SchemaError> {
+        let root = parse_counted(&self.schema.printed, budget)?;
+        JsonExample { root: &root, budget, now_s }.value(&root, 0)?.write(out);
         Ok(())
     }
 }

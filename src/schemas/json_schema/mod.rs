@@ -6,6 +6,7 @@
 mod codec;
 mod comparison;
 mod documents;
+mod example;
 mod findings;
 mod flattening;
 mod loader;

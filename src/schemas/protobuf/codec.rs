@@ -13,6 +13,8 @@ use crate::terms::SchemaError;
 pub(super) const TIMESTAMP_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 /// The seconds of a `Duration`: 10,000 years.
 pub(super) const DURATION_SECONDS: std::ops::RangeInclusive<i64> = -315_576_000_000..=315_576_000_000;
+/// In readable JSON, this message is a number.
+pub(super) const CONFLUENT_DECIMAL: &str = "confluent.type.Decimal";
 pub(super) const NULL_VALUE: &str = "google.protobuf.NullValue";
 
 /// The types that have a JSON form of their own, by their name in `google.protobuf`.

@@ -7,31 +7,43 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use prost_types::{Duration, Timestamp};
 
-use super::codec::{DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts, TIMESTAMP_SECONDS};
+use super::codec::{
+    CONFLUENT_DECIMAL, DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts, TIMESTAMP_SECONDS,
+};
 use super::layout::{FieldLayout, ProtoHeld};
 use super::names::unknown_type;
 use super::scalar::ProtoScalar;
 use super::tree::deeper;
 use super::wire::{WireKind, WireWriter};
 use crate::budget::WorkBudget;
+use crate::decimal::Decimal;
 use crate::json::Json;
-use crate::terms::SchemaError;
+use crate::terms::{JsonStyle, SchemaError};
 
 struct ProtoEncoder<'a> {
     layouts: &'a RecordLayouts,
     budget: &'a mut WorkBudget,
     depth: usize,
+    is_readable: bool,
+    /// The path to the value that was rejected, from its end.
+    failed_in: Vec<String>,
 }
 
 /// The bytes of the message with this full name.
 pub(super) fn encode(
     layouts: &RecordLayouts,
+    style: JsonStyle,
     name: &str,
     value: &Json,
     budget: &mut WorkBudget,
 ) -> Result<Vec<u8>, SchemaError> {
     let message = layouts.message(name, budget)?;
-    ProtoEncoder { layouts, budget, depth: 0 }.message(message, value)
+    let is_readable = style == JsonStyle::Readable;
+    let mut encoder = ProtoEncoder { layouts, budget, depth: 0, is_readable, failed_in: Vec::new() };
+    encoder.message(message, value).map_err(|error| {
+        let path: String = encoder.failed_in.iter().rev().map(|part| format!("/{part:.100}")).collect();
+        if path.is_empty() || !is_readable { error } else { SchemaError(format!("at {path:.200}: {error}")) }
+    })
 }
 
 impl ProtoEncoder<'_> {
@@ -39,6 +51,23 @@ impl ProtoEncoder<'_> {
         self.depth = deeper(self.depth)?;
         let mut out = WireWriter::default();
         match (message.form, value) {
+            (MessageForm::Object, Json::Number(_) | Json::String(_))
+                if self.is_readable && message.name == CONFLUENT_DECIMAL =>
+            {
+                let decimal = Decimal::of_json(value)?;
+                self.budget.spend(decimal.precision())?;
+                out.bytes(1, decimal.bytes());
+                out.varint(2, decimal.precision() as i64);
+                if decimal.scale() != 0 {
+                    out.varint(3, decimal.scale());
+                }
+            }
+            // Without a time zone, the time would silently be taken as UTC.
+            (MessageForm::Timestamp, Json::String(text))
+                if self.is_readable && !text.get(10..).is_some_and(|time| time.contains(['Z', 'z', '+', '-'])) =>
+            {
+                return Err(misfit(value, "a timestamp, which needs a time zone, as in \"2026-02-05T19:14:00Z\""));
+            }
             (MessageForm::Object, Json::Object(members)) => self.object(message, members.iter(), &mut out)?,
             (MessageForm::Any, Json::Object(members)) => self.any(value, members, &mut out)?,
             (MessageForm::Wrapper, _) => self.field(message.field(1)?, true, value, &mut out)?,
@@ -92,7 +121,9 @@ impl ProtoEncoder<'_> {
         if let Some(number) = message.required.iter().find(|number| !given.contains_key(number)) {
             return Err(SchemaError(format!("required field {} of {name} is missing", message.field(*number)?.name)));
         }
-        given.into_values().try_for_each(|(field, value)| self.field(field, message.is_proto3, value, out))
+        given.into_values().try_for_each(|(field, value)| {
+            self.field(field, message.is_proto3, value, out).inspect_err(|_| self.failed_in.push(field.name.clone()))
+        })
     }
 
     fn any(&mut self, whole: &Json, members: &[(String, Json)], out: &mut WireWriter) -> Result<(), SchemaError> {
@@ -131,14 +162,15 @@ impl ProtoEncoder<'_> {
             for (key, value) in value.as_object().ok_or_else(|| misfit(value, &format!("map field {}", field.name)))? {
                 let mut entry = WireWriter::default();
                 self.field(&parts[0], false, &Json::String(key.clone()), &mut entry)?;
-                self.field(&parts[1], false, value, &mut entry)?;
+                self.field(&parts[1], false, value, &mut entry).inspect_err(|_| self.failed_in.push(key.clone()))?;
                 out.bytes(number, entry);
             }
         } else if field.is_repeated() {
             let is_packed = field.packed.unwrap_or(is_proto3) && !matches!(kind, WireKind::Bytes | WireKind::Group);
             let mut packed = WireWriter::default();
-            for item in value.as_array().ok_or_else(|| misfit(value, &format!("repeated field {}", field.name)))? {
-                let (bits, bytes) = self.value(field, item)?;
+            let items = value.as_array().ok_or_else(|| misfit(value, &format!("repeated field {}", field.name)))?;
+            for (at, item) in items.iter().enumerate() {
+                let (bits, bytes) = self.value(field, item).inspect_err(|_| self.failed_in.push(at.to_string()))?;
                 if is_packed { packed.bare(kind, bits) } else { out.field(number, kind, bits, &bytes) }
             }
             if !packed.0.is_empty() {

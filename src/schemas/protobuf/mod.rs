@@ -4,6 +4,7 @@
 mod built_in;
 mod codec;
 mod compare;
+mod example;
 mod from_descriptor;
 mod from_json;
 mod layout;
@@ -27,6 +28,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD, STANDARD_NO_PAD};
 
 use self::codec::RecordLayouts;
+use self::example::ProtoExample;
 use self::from_descriptor::from_descriptor;
 use self::names::{OWN_PATH, ProtoNames};
 use self::normalize::normalized;
@@ -34,7 +36,10 @@ use self::printer::print;
 use self::tree::{ProtoFile, ProtoImport, joined};
 use crate::budget::WorkBudget;
 use crate::json::Json;
-use crate::terms::{Incompatibility, Referenced, SchemaError, Strictness};
+use crate::terms::{Incompatibility, JsonStyle, Referenced, SchemaError, Strictness};
+
+/// Most message types of one file that are listed.
+const MESSAGE_TYPES_MAX: usize = 10_000;
 
 pub(crate) struct ProtobufSchema {
     file: Arc<ProtoFile>,
@@ -107,6 +112,19 @@ impl ProtobufSchema {
         Some(name)
     }
 
+    pub(crate) fn message_types(&self) -> Vec<(String, Vec<i32>)> {
+        let mut found = vec![(self.of_records.package.clone(), Vec::new(), &self.of_records.declared)];
+        let mut next = 0;
+        while let Some((scope, outer, declared)) = found.get(next).cloned() {
+            let messages = declared.messages.iter().zip(0..).filter(|(message, _)| message.map_entry().is_none());
+            found.extend(messages.take(MESSAGE_TYPES_MAX.saturating_sub(found.len())).map(|(message, index)| {
+                (joined(&scope, &message.name), [&outer[..], &[index]].concat(), &message.declared)
+            }));
+            next += 1;
+        }
+        found.into_iter().skip(1).map(|(name, indexes, _)| (name, indexes)).collect()
+    }
+
     /// As in Confluent, every outermost message counts.
     pub(crate) fn has_field(&self, name: &str) -> bool {
         let messages = &self.of_records.declared.messages;
@@ -119,24 +137,47 @@ impl ProtobufCodec {
         Ok(ProtobufCodec { schema: schema.clone(), layouts: RecordLayouts::new(&schema.names, budget)? })
     }
 
-    pub(crate) fn encode(&self, value: &Json, out: &mut Vec<u8>, budget: &mut WorkBudget) -> Result<(), SchemaError> {
+    pub(crate) fn encode_as(
+        &self,
+        style: JsonStyle,
+        value: &Json,
+        indexes: &[i32],
+        out: &mut Vec<u8>,
+        budget: &mut WorkBudget,
+    ) -> Result<(), SchemaError> {
         let name =
-            self.schema.record_name(&[]).ok_or_else(|| SchemaError("the schema defines no message type".into()))?;
-        out.extend(from_json::encode(&self.layouts, &name, value, budget)?);
+            self.schema.record_name(indexes).ok_or_else(|| SchemaError("the schema defines no message type".into()))?;
+        out.extend(from_json::encode(&self.layouts, style, &name, value, budget)?);
         Ok(())
     }
 
-    pub(crate) fn decode(
+    pub(crate) fn decode_as(
         &self,
+        style: JsonStyle,
         payload: &[u8],
         indexes: &[i32],
         out: &mut String,
         budget: &mut WorkBudget,
     ) -> Result<(), SchemaError> {
+        let (name, before) = (self.message_at(indexes)?, out.len());
+        to_json::decode(&self.layouts, (style, &name), payload, out, budget).inspect_err(|_| out.truncate(before))
+    }
+
+    pub(crate) fn example(
+        &self,
+        indexes: &[i32],
+        now_s: i64,
+        out: &mut String,
+        budget: &mut WorkBudget,
+    ) -> Result<(), SchemaError> {
+        let mut example = ProtoExample { layouts: &self.layouts, budget, now_s, outer: Vec::new() };
+        example.message(&self.message_at(indexes)?)?.write(out);
+        Ok(())
+    }
+
+    fn message_at(&self, indexes: &[i32]) -> Result<String, SchemaError> {
         let name = self.schema.record_name(indexes);
-        let name = name.ok_or_else(|| SchemaError("the message indexes match no message in the schema".into()))?;
-        let before = out.len();
-        to_json::decode(&self.layouts, &name, payload, out, budget).inspect_err(|_| out.truncate(before))
+        name.ok_or_else(|| SchemaError("the message indexes match no message in the schema".into()))
     }
 }
 

@@ -1,5 +1,7 @@
 //! From the bytes of a record to Protobuf's JSON mapping. As in Confluent's proxy, a field that is not set shows its
 //! default, unless it is a message, in a oneof, or `optional` in proto3. Unknown fields and extensions are left out.
+//!
+//! Readable JSON has the field names of the schema and 64-bit integers as numbers, and omits unset proto2 fields.
 
 use std::collections::BTreeMap;
 
@@ -7,39 +9,53 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_types::{Duration, Timestamp};
 
-use super::codec::{DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts, TIMESTAMP_SECONDS};
+use super::codec::{
+    CONFLUENT_DECIMAL, DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts, TIMESTAMP_SECONDS,
+};
 use super::layout::{FieldLayout, ProtoHeld};
 use super::names::unknown_type;
 use super::scalar::ProtoScalar;
 use super::tree::{ProtoLabel, ProtoValue, camel_case, deeper};
 use super::wire::{WireField, WireMessage, unpacked, utf8};
 use crate::budget::WorkBudget;
+use crate::decimal::Decimal;
 use crate::json::write_string;
-use crate::terms::SchemaError;
+use crate::terms::{JsonStyle, SchemaError};
 
 struct ProtoDecoder<'a> {
     layouts: &'a RecordLayouts,
     budget: &'a mut WorkBudget,
     out: &'a mut String,
     depth: usize,
+    is_readable: bool,
 }
 
 /// Appends the JSON of the message with this full name.
 pub(super) fn decode(
     layouts: &RecordLayouts,
-    name: &str,
+    (style, name): (JsonStyle, &str),
     payload: &[u8],
     out: &mut String,
     budget: &mut WorkBudget,
 ) -> Result<(), SchemaError> {
     let (message, wire) = (layouts.message(name, budget)?, WireMessage::read(payload, budget)?);
-    ProtoDecoder { layouts, budget, out, depth: 0 }.message(message, &wire)
+    ProtoDecoder { layouts, budget, out, depth: 0, is_readable: style == JsonStyle::Readable }.message(message, &wire)
 }
 
 impl ProtoDecoder<'_> {
     fn message(&mut self, message: &MessageLayout, wire: &WireMessage<'_>) -> Result<(), SchemaError> {
         self.depth = deeper(self.depth)?;
         match message.form {
+            MessageForm::Object
+                if self.is_readable
+                    && message.name == CONFLUENT_DECIMAL
+                    && let Some(decimal) =
+                        Decimal::of_bytes(wire.bytes(1).unwrap_or_default(), wire.int32(3).into()) =>
+            {
+                let before = self.out.len();
+                decimal.write(self.out);
+                self.budget.spend_text(self.out.len() - before)?;
+            }
             MessageForm::Object => {
                 self.out.push('{');
                 self.members(message, wire)?;
@@ -76,14 +92,14 @@ impl ProtoDecoder<'_> {
         }
         for field in message.fields.values() {
             let at = position(field, wire);
-            let is_optional = message.is_proto3 && field.label == Some(ProtoLabel::Optional);
+            let is_optional = (message.is_proto3 || self.is_readable) && field.label == Some(ProtoLabel::Optional);
             let has_default = !is_optional && matches!(field.holds, ProtoHeld::Scalar(_) | ProtoHeld::Enum(..));
             let is_shown = match field.oneof {
                 Some(oneof) => at.is_some() && chosen.get(&oneof) == Some(&at),
                 None => at.is_some() || has_default || field.is_repeated(),
             };
             if is_shown {
-                self.key(&field.json_name)?;
+                self.key(if self.is_readable { &field.name } else { &field.json_name })?;
                 self.field(field, wire.all(field.number))?;
             }
         }
@@ -188,7 +204,7 @@ impl ProtoDecoder<'_> {
             "nan" => self.string("NaN"),
             "inf" => self.string("Infinity"),
             "-inf" => self.string("-Infinity"),
-            digits if scalar.is_long() => self.string(digits),
+            digits if scalar.is_long() && !self.is_readable => self.string(digits),
             digits => {
                 *self.out += digits;
                 Ok(())

@@ -51,9 +51,12 @@ fn nesting_is_limited() {
 fn the_nesting_of_records_is_limited() {
     let budget = &mut WorkBudget::default();
     let codec = ProtobufCodec::new(&Arc::new(parse(&proto3("message M { M m = 1; }"))), budget).unwrap();
-    assert_refused(codec.decode(&nested(1, 5000), &[], &mut String::new(), budget), "100 levels");
+    assert_refused(
+        codec.decode_as(crate::JsonStyle::Exact, &nested(1, 5000), &[], &mut String::new(), budget),
+        "100 levels",
+    );
     let json = Json::parse(&format!("{}{{}}{}", "{\"m\":".repeat(200), "}".repeat(200))).unwrap();
-    assert_refused(codec.encode(&json, &mut Vec::new(), budget), "100 levels");
+    assert_refused(codec.encode_as(crate::JsonStyle::Exact, &json, &[], &mut Vec::new(), budget), "100 levels");
 }
 
 #[test]
@@ -72,7 +75,10 @@ fn what_multiplies_is_counted() {
     let wide = format!("message M {{ repeated M m = 5000; {} }}", many(&|n| format!("int32 f{n} = {n};")));
     let codec = ProtobufCodec::new(&Arc::new(parse(&proto3(&wide))), &mut WorkBudget::default()).unwrap();
     let record = wrapped(5000, &[]).repeat(2000);
-    assert_refused(codec.decode(&record, &[], &mut String::new(), &mut WorkBudget::new(1_000_000)), "steps");
+    assert_refused(
+        codec.decode_as(crate::JsonStyle::Exact, &record, &[], &mut String::new(), &mut WorkBudget::new(1_000_000)),
+        "steps",
+    );
 }
 
 /// Whatever is accepted can be printed, parsed again, and used.
@@ -87,7 +93,11 @@ fn check_usable(text: &str, record: &[u8]) {
     assert_eq!(schema.reads(&schema, budget), Ok(Vec::new()));
     let _ = schema.formatted("serialized", budget);
     let mut json = String::new();
-    if ProtobufCodec::new(&Arc::new(schema), budget).unwrap().decode(record, &[], &mut json, budget).is_ok() {
+    if ProtobufCodec::new(&Arc::new(schema), budget)
+        .unwrap()
+        .decode_as(crate::JsonStyle::Exact, record, &[], &mut json, budget)
+        .is_ok()
+    {
         assert!(Json::parse(&json).is_ok(), "{json}");
     }
 }
@@ -105,6 +115,6 @@ proptest! {
             bytes
         };
         check_usable(&String::from_utf8(changed(SAMPLE.into())).unwrap(), &record);
-        check_usable(&STANDARD.encode(changed(STANDARD.decode(serialized(&parse(SAMPLE))).unwrap())), &record);
+        check_usable(&STANDARD.encode(changed(STANDARD.decode_as(crate::JsonStyle::Exact, serialized(&parse(SAMPLE))).unwrap())), &record);
     }
 }

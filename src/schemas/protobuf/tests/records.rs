@@ -24,12 +24,14 @@ fn with_field(kind: &str) -> String {
 
 fn encode(codec: &ProtobufCodec, json: &str) -> Result<Vec<u8>, SchemaError> {
     let mut bytes = Vec::new();
-    codec.encode(&Json::parse(json)?, &mut bytes, &mut WorkBudget::default()).map(|()| bytes)
+    codec
+        .encode_as(crate::JsonStyle::Exact, &Json::parse(json)?, &[], &mut bytes, &mut WorkBudget::default())
+        .map(|()| bytes)
 }
 
 fn decode(codec: &ProtobufCodec, bytes: &[u8], indexes: &[i32]) -> Result<String, SchemaError> {
     let mut json = String::new();
-    codec.decode(bytes, indexes, &mut json, &mut WorkBudget::default()).map(|()| json)
+    codec.decode_as(crate::JsonStyle::Exact, bytes, indexes, &mut json, &mut WorkBudget::default()).map(|()| json)
 }
 
 #[test]
@@ -69,7 +71,10 @@ fn every_type_makes_the_round_trip_with_the_librarys_bytes() {
         let bytes = encode(&codec(&text), &json).unwrap();
         assert_eq!(decode(&codec(&text), &bytes, &[]).unwrap(), json);
         let mut pool = DescriptorPool::global();
-        pool.decode_file_descriptor_proto(&STANDARD.decode(serialized(&parse(&text))).unwrap()[..]).unwrap();
+        pool.decode_file_descriptor_proto(
+            &STANDARD.decode_as(crate::JsonStyle::Exact, serialized(&parse(&text))).unwrap()[..],
+        )
+        .unwrap();
         let reader = &mut serde_json::Deserializer::from_str(&json);
         let expected = DynamicMessage::deserialize(pool.get_message_by_name("M").unwrap(), reader).unwrap();
         assert_eq!(bytes, expected.encode_to_vec(), "{kind}");

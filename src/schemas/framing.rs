@@ -1,7 +1,6 @@
 //! How a key or a value names its schema: by a prefix, or by a header of its record. Pure.
 
-use crate::content::Guid;
-use ottla_schemas::{SchemaError, SchemaType};
+use crate::terms::{SchemaError, SchemaType};
 
 /// Most messages inside each other that indexes name.
 const INDEXES_MAX: i64 = 1000;
@@ -10,7 +9,7 @@ const INDEXES_MAX: i64 = 1000;
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum SchemaRef {
     Id(i32),
-    Guid(Guid),
+    Guid([u8; 16]),
 }
 
 /// A key or a value whose schema is named.
@@ -37,8 +36,13 @@ impl<'a> Framed<'a> {
         named.map(|(schema, rest)| Framed { schema, rest, bare: header.map(|_| data) }).ok_or_else(unknown)
     }
 
+    /// False if the data may begin with a schema ID only by chance, as a 64-bit number or random bytes do.
+    pub fn is_deliberate(&self) -> bool {
+        self.bare.is_some() || matches!(self.schema, SchemaRef::Id(1..)) && self.rest.len() != 3
+    }
+
     /// The message indexes, which only Protobuf has, and the payload.
-    pub(crate) fn open(&self, schema_type: SchemaType) -> Result<(Vec<i32>, &'a [u8]), SchemaError> {
+    pub fn open(&self, schema_type: SchemaType) -> Result<(Vec<i32>, &'a [u8]), SchemaError> {
         let mut rest = self.rest;
         let mut read = || {
             let count = zigzag(&mut rest).filter(|count| (0..=INDEXES_MAX).contains(count))?;
@@ -51,10 +55,27 @@ impl<'a> Framed<'a> {
     }
 }
 
-/// What goes before the payload; for Protobuf, that of the first message.
-pub(crate) fn prefix(id: i32, schema_type: SchemaType) -> Vec<u8> {
-    let first_message = (schema_type == SchemaType::Protobuf).then_some(0);
-    [0].into_iter().chain(id.to_be_bytes()).chain(first_message).collect()
+impl SchemaRef {
+    /// The bytes that go before a payload, or into a header. `indexes` name a Protobuf message; none is the first.
+    pub fn prefix(self, schema_type: SchemaType, indexes: &[i32]) -> Vec<u8> {
+        let mut prefix = match self {
+            SchemaRef::Id(id) => [&[0][..], &id.to_be_bytes()].concat(),
+            SchemaRef::Guid(guid) => [&[1][..], &guid].concat(),
+        };
+        if schema_type == SchemaType::Protobuf {
+            let indexes = if indexes == [0] { &[] } else { indexes };
+            for number in [indexes.len() as u64].into_iter().chain(indexes.iter().map(|index| *index as u64)) {
+                prost::encoding::encode_varint(number << 1, &mut prefix);
+            }
+        }
+        prefix
+    }
+
+    /// Reads what `Display` writes.
+    pub fn parse(text: &str) -> Option<SchemaRef> {
+        let guid = || Some(SchemaRef::Guid(uuid::Uuid::try_parse(text).ok()?.into_bytes()));
+        text.parse().ok().map(SchemaRef::Id).or_else(guid)
+    }
 }
 
 fn zigzag(bytes: &mut &[u8]) -> Option<i64> {
@@ -90,6 +111,13 @@ mod tests {
         let header = [&[1][..], &[0xab; 16], &[2, 2]].concat();
         let guid = "abababab-abab-abab-abab-abababababab".to_owned();
         assert_eq!(opened(b"\0x", Some(&header)), Some((guid, vec![1], b"\0x".into())));
+    }
+
+    #[test]
+    fn a_prefix_is_read_back() {
+        let prefix = SchemaRef::Id(7).prefix(SchemaType::Protobuf, &[64, 0]);
+        assert_eq!(opened(&prefix, None), Some(("7".into(), vec![64, 0], vec![])));
+        assert_eq!(SchemaRef::Id(7).prefix(SchemaType::Protobuf, &[0]), b"\0\0\0\0\x07\0");
     }
 
     #[test]
