@@ -11,7 +11,8 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::{MACHINE, environment, profiles, read_text, refuse};
+use super::streaming::warn;
+use super::{MACHINE, environment, librdkafka_properties, profiles, read_text, refuse};
 use ottla_base::env::Env;
 use ottla_base::phrases::printable;
 use ottla_client::{Address, Connector, KafkaClient, RetryPolicy};
@@ -45,7 +46,8 @@ pub(super) struct ClientArgs {
 // The file with a command's client properties.
 #[derive(Args)]
 pub(super) struct SecurityArgs {
-    /// A client properties file, as for Kafka's tools: bootstrap.servers, security.protocol, sasl.*, ssl.*
+    /// A client properties file, as for Java or librdkafka: bootstrap.servers, security.protocol, sasl.*, ssl.*,
+    /// schema.registry.url
     #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
     command_config: Option<PathBuf>,
 
@@ -66,6 +68,10 @@ pub(super) struct ClientProperties {
 }
 
 impl ClientArgs {
+    pub(super) fn properties(&self) -> Result<&ClientProperties, String> {
+        self.security.properties()
+    }
+
     /// A client of the cluster. Fails within seconds if no broker answers.
     pub(super) async fn connect(&self, env: &Env) -> Result<KafkaClient, String> {
         self.security.properties()?.connect(env, &self.bootstrap_server, SHORT_WAIT).await
@@ -105,7 +111,7 @@ impl SecurityArgs {
             (Some(file), None) => Some(file.clone()),
             (None, profile) => profiles::file_of(profile.as_deref())?,
         };
-        ClientProperties::read(file.as_deref(), &[])
+        ClientProperties::read(file.as_deref(), &[])?.with_librdkafka_keys()
     }
 }
 
@@ -118,6 +124,30 @@ impl ClientProperties {
         let entries = parse_properties(&properties.text).map_err(|why| properties.blame(&why))?;
         properties.values = entries.into_iter().map(|(key, entry)| (key, entry.value)).collect();
         Ok(properties)
+    }
+
+    /// Adds the Java properties that those of librdkafka stand for.
+    fn with_librdkafka_keys(mut self) -> Result<ClientProperties, String> {
+        let read = |path: &str| read_text(Path::new(path));
+        let translated = parse_properties(&self.text)
+            .and_then(|entries| librdkafka_properties::translate(&self.text, &entries, &read));
+        let translated = translated.map_err(|why| self.blame(&why))?;
+        translated.warnings.iter().for_each(|warning| warn(&self.blame(warning)));
+        self.text.extend(translated.added.iter().map(|(key, value)| format!("{}={}\n", escaped(key), escaped(value))));
+        self.values.extend(translated.added);
+        Ok(self)
+    }
+
+    pub(super) fn get(&self, key: &str) -> Option<&str> {
+        self.values.get(key).map(|value| value.trim()).filter(|value| !value.is_empty())
+    }
+
+    /// All properties, with their placeholders resolved.
+    pub(super) fn resolved(&self) -> Result<BTreeMap<String, String>, String> {
+        // Not on this thread, because a provider may run a runtime of its own.
+        let load = || ClientSettings::resolved(&self.text, &environment(), MACHINE);
+        let loaded = std::thread::scope(|scope| scope.spawn(load).join());
+        loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(|why| self.blame(&why))
     }
 
     /// What opens connections. Must run inside a runtime.
@@ -169,7 +199,8 @@ impl ClientProperties {
         Ok(client)
     }
 
-    fn blame(&self, why: &str) -> String {
+    /// Puts the name of the file before an error.
+    pub(super) fn blame(&self, why: &str) -> String {
         self.file.as_ref().map_or_else(|| why.to_owned(), |file| format!("{}: {why}", file.display()))
     }
 }
@@ -192,6 +223,16 @@ pub(super) fn run_command(command: impl AsyncFnOnce(Env) -> Result<(), String>) 
     run_client(async |env| match Box::pin(command(env)).await {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => refuse(&why.lines().map(printable).collect::<Vec<_>>().join("\n"), 1),
+    })
+}
+
+/// Runs a command on a stack that is large enough for any schema. Only the part in use takes memory.
+pub(super) fn with_schema_stack(command: impl FnOnce() -> ExitCode + Send) -> ExitCode {
+    std::thread::scope(|scope| {
+        match std::thread::Builder::new().stack_size(ottla_schemas::STACK_BYTES).spawn_scoped(scope, command) {
+            Ok(thread) => thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)),
+            Err(failure) => refuse(&format!("cannot start a thread: {failure}"), 1),
+        }
     })
 }
 

@@ -8,6 +8,7 @@ use clap::{CommandFactory, Parser};
 
 use super::explain;
 use super::signals::Signals;
+use ottla_schemas::SchemaType;
 
 /// In the order of `ottla --help`. A command `kafka-*` has the flags of Kafka's tool of that name, and is hidden.
 #[derive(Parser)]
@@ -17,6 +18,7 @@ pub(super) enum ClientCommand {
     Topics(Box<super::topics::TopicsArgs>),
     Produce(Box<super::produce::ProduceArgs>),
     Consume(Box<super::consume::ConsumeArgs>),
+    Get(Box<super::get::GetArgs>),
     Keys(super::keys::KeysArgs),
     Groups(Box<super::groups::GroupsArgs>),
     Configs(super::configs::ConfigsArgs),
@@ -48,6 +50,18 @@ pub(super) enum ClientCommand {
     KafkaConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
     #[command(hide = true)]
     KafkaConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
+    #[command(hide = true, long_about = None, about = "Produce JSON lines as serialized records, like Confluent's tool of this name")]
+    KafkaAvroConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
+    #[command(hide = true, long_about = None, about = "Print serialized records as JSON, like Confluent's tool of this name")]
+    KafkaAvroConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
+    #[command(hide = true, long_about = None, about = "Produce JSON lines as serialized records, like Confluent's tool of this name")]
+    KafkaProtobufConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
+    #[command(hide = true, long_about = None, about = "Print serialized records as JSON, like Confluent's tool of this name")]
+    KafkaProtobufConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
+    #[command(hide = true, long_about = None, about = "Produce JSON lines as serialized records, like Confluent's tool of this name")]
+    KafkaJsonSchemaConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
+    #[command(hide = true, long_about = None, about = "Print serialized records as JSON, like Confluent's tool of this name")]
+    KafkaJsonSchemaConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
 }
 
 impl ClientCommand {
@@ -59,6 +73,7 @@ impl ClientCommand {
             ClientCommand::KafkaConsumerGroups(command) => command.run(),
             ClientCommand::Configs(command) => command.run(),
             ClientCommand::KafkaConfigs(command) => command.run(),
+            ClientCommand::Get(command) => command.run(),
             ClientCommand::Keys(command) => command.run(),
             ClientCommand::Clients(command) => command.run(),
             ClientCommand::Refusals(command) => command.run(),
@@ -81,8 +96,14 @@ impl ClientCommand {
             ClientCommand::KafkaAcls(command) => command.run(),
             ClientCommand::ApiVersions(command) => command.run(),
             ClientCommand::ClusterId(command) => command.run(),
-            ClientCommand::KafkaConsoleProducer(command) => command.run(signals),
-            ClientCommand::KafkaConsoleConsumer(command) => command.run(signals),
+            ClientCommand::KafkaConsoleProducer(command) => command.run(signals, None),
+            ClientCommand::KafkaConsoleConsumer(command) => command.run(signals, false),
+            ClientCommand::KafkaAvroConsoleProducer(command) => command.run(signals, Some(SchemaType::Avro)),
+            ClientCommand::KafkaProtobufConsoleProducer(command) => command.run(signals, Some(SchemaType::Protobuf)),
+            ClientCommand::KafkaJsonSchemaConsoleProducer(command) => command.run(signals, Some(SchemaType::Json)),
+            ClientCommand::KafkaAvroConsoleConsumer(command)
+            | ClientCommand::KafkaProtobufConsoleConsumer(command)
+            | ClientCommand::KafkaJsonSchemaConsoleConsumer(command) => command.run(signals, true),
         }
     }
 }

@@ -8,8 +8,9 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::client::connect_with;
+use super::client::{connect_with, with_schema_stack};
 use super::console_properties::{check_fixed, check_given, merged, pair};
+use super::console_schemas::SchemaProperties;
 use super::consume::{ISOLATION_LEVELS, visible};
 use super::signals::Signals;
 use super::streaming::{complain, record_output, run_stream, until_signal, warn};
@@ -135,22 +136,25 @@ struct ConsoleChoices {
 }
 
 impl ConsoleConsumerArgs {
-    pub(super) fn run(&self, signals: &Signals) -> ExitCode {
+    /// With `has_schemas`, this is one of Confluent's tools.
+    pub(super) fn run(&self, signals: &Signals, has_schemas: bool) -> ExitCode {
         for (is_given, old, new) in [
             (!self.consumer_property.is_empty(), "consumer-property", "command-property"),
             (self.consumer_config.is_some(), "consumer.config", "command-config"),
             (!self.property.is_empty(), "property", "formatter-property"),
         ] {
-            if is_given {
+            if is_given && !has_schemas {
                 let fate = "is deprecated and will be removed in a future version";
                 print_line(format!("Option --{old} {fate}. Use --{new} instead."));
             }
         }
-        run_stream(async |env| self.consume(&env, signals).await)
+        let run = || run_stream(async |env| self.consume(&env, signals, has_schemas).await);
+        if has_schemas { with_schema_stack(run) } else { run() }
     }
 
-    async fn consume(&self, env: &Env, signals: &Signals) -> Result<ExitCode, String> {
-        let (printer, given) = (self.printer()?, [&*self.consumer_property, &*self.command_property].concat());
+    async fn consume(&self, env: &Env, signals: &Signals, has_schemas: bool) -> Result<ExitCode, String> {
+        let (printer, given) =
+            (self.printer(env, has_schemas)?, [&*self.consumer_property, &*self.command_property].concat());
         check_given(&given)?;
         let topics = match &self.include {
             Some(pattern) => TopicInterest::matching(pattern).map_err(|why| format!("--include {pattern}: {why}"))?,
@@ -186,14 +190,18 @@ impl ConsoleConsumerArgs {
         Ok(signal.unwrap_or(code))
     }
 
-    fn printer(&self) -> Result<RecordPrinter, String> {
+    fn printer(&self, env: &Env, has_schemas: bool) -> Result<RecordPrinter, String> {
         let flags = [("key.deserializer", &self.key_deserializer), ("value.deserializer", &self.value_deserializer)];
         let flags = flags.into_iter().filter_map(|(key, class)| Some((key.to_owned(), class.clone()?)));
         let given: Vec<_> = flags.chain(self.property.iter().chain(&self.formatter_property).cloned()).collect();
-        let properties = merged(self.formatter_config.as_deref(), &given)?;
+        let mut properties = merged(self.formatter_config.as_deref(), &given)?;
+        let view = has_schemas.then(|| SchemaProperties(&mut properties).view(env)).transpose()?;
         let layout = kafka_layout(properties, io::stdout().is_terminal(), warn)?;
         let records_max = self.max_messages.filter(|count| *count != -1).map(|count| count.max(0).unsigned_abs());
         let mut printer = RecordPrinter::new(PrintFormat::Text(Box::new(layout)), record_output()?, records_max);
+        if let Some((view, id_separator)) = view {
+            (printer.view, printer.id_separator) = (Some(view), id_separator);
+        }
         if self.skip_message_on_error {
             printer.pass_over_undecodable(|why| {
                 print_error(&format!("ERROR Error processing message, skipping this message: {why}"));

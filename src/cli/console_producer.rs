@@ -6,15 +6,17 @@ use std::process::ExitCode;
 
 use clap::Args;
 
-use super::client::connect_with;
+use super::client::{connect_with, with_schema_stack};
 use super::console_properties::{check_fixed, check_given, merged, pair};
+use super::console_schemas::SchemaProperties;
 use super::signals::Signals;
 use super::streaming::{CODECS, codec_named, complain, run_stream, until_signal, warn};
 use super::{print_error, print_line};
 use ottla_base::env::Env;
 use ottla_base::phrases::printable;
+use ottla_schemas::SchemaType;
 use ottla_tools::records::{
-    KafkaLineReader, LineFormat, LineMeaning, LineRules, StopRequest, TopicProducer, produce_lines,
+    KafkaLineReader, LineFormat, LineHandling, LineMeaning, LineRules, StopRequest, TopicProducer, produce_lines,
 };
 
 const ROUND_ROBIN: &str = "org.apache.kafka.clients.producer.RoundRobinPartitioner";
@@ -96,22 +98,28 @@ pub(super) struct ConsoleProducerArgs {
 struct PromptedInput;
 
 impl ConsoleProducerArgs {
-    pub(super) fn run(&self, signals: &Signals) -> ExitCode {
+    /// With a `schema_type`, this is Confluent's tool for that format.
+    pub(super) fn run(&self, signals: &Signals, schema_type: Option<SchemaType>) -> ExitCode {
         for (is_given, old, new) in [
             (!self.producer_property.is_empty(), "producer-property", "command-property"),
             (self.producer_config.is_some(), "producer.config", "command-config"),
             (!self.property.is_empty(), "property", "reader-property"),
         ] {
-            if is_given {
+            if is_given && schema_type.is_none() {
                 let fate = "is deprecated and will be removed in a future version";
                 print_line(format!("Warning: --{old} {fate}. Use --{new} instead."));
             }
         }
-        run_stream(async |env| self.produce(&env, signals).await)
+        let run = || run_stream(async |env| self.produce(&env, signals, schema_type).await);
+        if schema_type.is_some() { with_schema_stack(run) } else { run() }
     }
 
-    async fn produce(&self, env: &Env, signals: &Signals) -> Result<ExitCode, String> {
-        let reader = merged(self.reader_config.as_deref(), &[&*self.property, &*self.reader_property].concat())?;
+    async fn produce(&self, env: &Env, signals: &Signals, schema_type: Option<SchemaType>) -> Result<ExitCode, String> {
+        let mut reader = merged(self.reader_config.as_deref(), &[&*self.property, &*self.reader_property].concat())?;
+        let encoder = match schema_type {
+            Some(schema_type) => Some(SchemaProperties(&mut reader).encoder(env, &self.topic, schema_type).await?),
+            None => None,
+        };
         let meaning = LineMeaning::Kafka(Box::new(KafkaLineReader::new(reader, warn)?));
         let format = LineFormat { rules: LineRules::Java, meaning, partition: None, headers: Vec::new() };
         let given = [&*self.producer_property, &*self.command_property].concat();
@@ -136,7 +144,7 @@ impl ConsoleProducerArgs {
         let is_typed = io::stdin().is_terminal() && io::stdout().is_terminal();
         let input: Box<dyn Read + Send> = if is_typed { Box::new(PromptedInput) } else { Box::new(io::stdin()) };
         let stop = StopRequest::default();
-        let produced = produce_lines(env, &mut producer, &format, input, &stop);
+        let produced = produce_lines(env, &mut producer, LineHandling { format, encoder, checks: None }, input, &stop);
         let (produced, signal) = until_signal(env, signals, &stop, produced).await;
         let code = produced.map_or_else(|why| complain(&why), |()| ExitCode::SUCCESS);
         Ok(signal.unwrap_or(code))

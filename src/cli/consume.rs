@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::client::ClientArgs;
+use super::client::{ClientArgs, with_schema_stack};
+use super::registry_access::RecordRegistryArgs;
 use super::signals::Signals;
 use super::streaming::{complain, output_closed, record_output, run_stream, separator, until_signal, warn};
 use super::{print_error, refuse};
@@ -14,8 +15,8 @@ use ottla_base::env::Env;
 use ottla_base::ids::WallMillis;
 use ottla_client::{ResetPolicy, TopicInterest, Visible};
 use ottla_tools::records::{
-    ConsumeEnd, Consumption, LineLayout, LogPosition, PrintFormat, PrintedColumn, RangePlan, RangeStart, RecordPrinter,
-    StopRequest, parse_span_ms,
+    ConsumeEnd, Consumption, LineLayout, LogPosition, PrintFormat, PrintedColumn, RangePlan, RangeStart,
+    RecordCondition, RecordPrinter, RecordView, StopRequest, parse_span_ms,
 };
 
 pub(super) const ISOLATION_LEVELS: [&str; 2] = ["read_committed", "read_uncommitted"];
@@ -39,6 +40,8 @@ const OUTPUT: &str = "Output options";
   ottla consume orders --from -2h --until -1h --timestamps
   ottla consume orders --partition 3 --from 1200 -n 1 --headers
   ottla consume orders --until end --json | jq -r .key
+  ottla consume payments --until end --decode --where 'amount > 100'
+  ottla consume customers --latest --decode --keys
   ottla consume orders --group billing --from-beginning --timeout 5s")]
 pub(super) struct ConsumeArgs {
     /// The topic to consume.
@@ -86,6 +89,40 @@ pub(super) struct ConsumeArgs {
     #[arg(value_parser = clap::builder::NonEmptyStringValueParser::new())]
     group: Option<String>,
 
+    /// Print only records that match this condition, such as 'amount > 100'; can be repeated.
+    ///
+    /// A condition is FIELD OPERATOR VALUE. FIELD is key, value, header.NAME, or a field of the value such as
+    /// customer.email or items.0.sku (key.id is a field of the key). OPERATOR is =, !=, <, <=, >, >=, contains, ~ or !~
+    /// (regular expression). Numbers are compared exactly. Records with a schema are deserialized for the comparison.
+    #[arg(long = "where", value_name = "CONDITION", value_parser = RecordCondition::parse, help_heading = RANGE)]
+    conditions: Vec<RecordCondition>,
+
+    /// Print only the newest record of each key, and exit. Deleted keys and records without a key are omitted.
+    ///
+    /// The range is the whole topic unless you use --from or --until. --where applies to the newest records.
+    #[arg(long, conflicts_with_all = ["group", "follow", "timeout"], help_heading = RANGE)]
+    latest: bool,
+
+    /// Deserialize Avro, Protobuf and JSON Schema keys and values, and print them as JSON.
+    ///
+    /// With --json, they are nested in each object, with their schema ID and Protobuf message type. Data that cannot be
+    /// deserialized is printed as it is stored, with a warning.
+    #[arg(long, short, help_heading = OUTPUT)]
+    decode: bool,
+
+    #[command(flatten)]
+    output: RecordOutputArgs,
+
+    #[command(flatten)]
+    registry: RecordRegistryArgs,
+
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+// How a record is printed. A doc comment would become the help of the command.
+#[derive(Args)]
+pub(super) struct RecordOutputArgs {
     /// Print each record's timestamp, in UTC.
     #[arg(long, help_heading = OUTPUT)]
     timestamps: bool,
@@ -112,17 +149,21 @@ pub(super) struct ConsumeArgs {
     /// UTF-8 is printed as key_base64 or value_base64 instead.
     #[arg(long, conflicts_with = "separator", help_heading = OUTPUT)]
     json: bool,
-
-    #[command(flatten)]
-    client: ClientArgs,
 }
 
 impl ConsumeArgs {
     pub(super) fn run(&self, signals: &Signals) -> ExitCode {
-        run_stream(async |env| match self.plan(env.wall_ms()) {
-            Ok(plan) => self.consume(&env, signals, plan).await,
-            Err(why) => Ok(refuse(&why, 2)),
-        })
+        let run = || {
+            run_stream(async |env| match self.plan(env.wall_ms()) {
+                Ok(plan) => self.consume(&env, signals, plan).await,
+                Err(why) => Ok(refuse(&why, 2)),
+            })
+        };
+        if self.uses_schemas() { with_schema_stack(run) } else { run() }
+    }
+
+    fn uses_schemas(&self) -> bool {
+        self.decode || !self.conditions.is_empty()
     }
 
     async fn consume(&self, env: &Env, signals: &Signals, plan: RangePlan) -> Result<ExitCode, String> {
@@ -140,7 +181,15 @@ impl ConsumeArgs {
             );
         }
         let (stop, has_end) = (StopRequest::default(), plan.until.is_some() || self.max_messages.is_some());
-        let printer = RecordPrinter::new(self.format(), record_output()?, self.max_messages);
+        let mut printer = RecordPrinter::new(self.output.format(), record_output()?, self.max_messages);
+        if self.uses_schemas() {
+            let view =
+                printer.view.insert(RecordView::new(env, self.registry.schemas(&self.client, &client).await?, warn));
+            view.decodes = self.output.printed_parts().map(|is_printed| is_printed && self.decode);
+            view.conditions.clone_from(&self.conditions);
+        } else if self.registry.registry_url.is_some() {
+            warn("--registry-url has no effect without --decode or --where");
+        }
         let mut consumption = Consumption::new(env, printer, self.timeout, &stop);
         let closed = stop.clone();
         env.spawn(async move {
@@ -148,6 +197,9 @@ impl ConsumeArgs {
             closed.make();
         });
         let consumed = Box::pin(async {
+            if self.latest {
+                return consumption.of_latest(&client, &plan, warn).await;
+            }
             let Some(group) = &self.group else { return consumption.of_ranges(&client, &plan, warn).await };
             let reset = if self.from_beginning { ResetPolicy::Earliest } else { ResetPolicy::Latest };
             let settings = Consumption::member_settings(group, reset, plan.visible);
@@ -172,6 +224,7 @@ impl ConsumeArgs {
         {
             return Err("--from must not be after --until".into());
         }
+        let until = until.or(self.latest.then_some(LogPosition::End));
         let default = if self.from_beginning || until.is_some() { LogPosition::Start } else { LogPosition::End };
         Ok(RangePlan {
             topics: TopicInterest::Listed([self.topic.clone()].into()),
@@ -181,8 +234,15 @@ impl ConsumeArgs {
             visible: visible(&self.isolation_level),
         })
     }
+}
 
-    fn format(&self) -> PrintFormat {
+impl RecordOutputArgs {
+    /// Whether the key and the value are printed.
+    pub(super) fn printed_parts(&self) -> [bool; 2] {
+        [self.json || self.keys, true]
+    }
+
+    pub(super) fn format(&self) -> PrintFormat {
         if self.json {
             return PrintFormat::Json;
         }
@@ -205,6 +265,15 @@ pub(super) fn visible(level: &str) -> Visible {
 }
 
 pub(super) fn span(text: &str) -> Result<Duration, &'static str> {
-    let ms = parse_span_ms(text).filter(|ms| *ms > 0).ok_or("expected a duration with a unit, such as 500ms or 10s")?;
-    Ok(Duration::from_millis(ms.unsigned_abs()))
+    span_or_zero(text)
+        .ok()
+        .filter(|span| !span.is_zero())
+        .ok_or("expected a duration with a unit, such as 500ms or 10s")
+}
+
+/// A number without a unit is seconds.
+pub(super) fn span_or_zero(text: &str) -> Result<Duration, &'static str> {
+    let of_units = || Some(Duration::from_millis(parse_span_ms(text)?.unsigned_abs()));
+    let span = text.parse::<u32>().ok().map(|seconds| Duration::from_secs(seconds.into())).or_else(of_units);
+    span.ok_or("expected a duration, such as 90s or 5m")
 }

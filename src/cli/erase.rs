@@ -5,9 +5,11 @@ use std::process::ExitCode;
 
 use clap::{ArgGroup, Args};
 
+use super::client::with_schema_stack;
 use super::jobs::{JobArgs, exit_code};
 use super::output::{confirm, print_json, print_table};
-use super::streaming::run_stream;
+use super::registry_access::RecordRegistryArgs;
+use super::streaming::{run_stream, warn};
 use super::{print_error, read_text};
 use ottla_admin::jobs::JobPageInquiry;
 use ottla_admin::jobs::{JOB_KEYS_MAX, JobAction};
@@ -58,7 +60,8 @@ pub(super) struct EraseArgs {
     #[arg(long, requires = "which")]
     topic: Option<String>,
 
-    /// A record key to erase, matched byte for byte; can be repeated
+    /// A record key to erase; can be repeated. It is matched byte for byte, and also as serialized with each version of
+    /// the subject TOPIC-key
     #[arg(long = "key", value_name = "KEY", allow_hyphen_values = true)]
     keys: Vec<String>,
 
@@ -84,25 +87,32 @@ pub(super) struct EraseArgs {
     list: bool,
 
     #[command(flatten)]
+    registry: RecordRegistryArgs,
+
+    #[command(flatten)]
     shared: JobArgs,
 }
 
 impl EraseArgs {
     pub(super) fn run(self) -> ExitCode {
-        run_stream(async |env| {
-            let keys = self.read_keys()?;
-            let client = self.shared.connect(&env).await?;
-            match (&self.topic, self.order) {
-                (Some(topic), _) => self.erase(&client, topic, &keys).await.map(exit_code),
-                (None, Some(id)) => self.shared.follow(&client, id).await.map(exit_code),
-                (None, None) => self.print_list(&client).await.map(|()| ExitCode::SUCCESS),
-            }
+        with_schema_stack(|| {
+            run_stream(async |env| {
+                let keys = self.read_keys()?;
+                let client = self.shared.connect(&env).await?;
+                match (&self.topic, self.order) {
+                    (Some(topic), _) => self.erase(&client, topic, &keys).await.map(exit_code),
+                    (None, Some(id)) => self.shared.follow(&client, id).await.map(exit_code),
+                    (None, None) => self.print_list(&client).await.map(|()| ExitCode::SUCCESS),
+                }
+            })
         })
     }
 
     async fn erase(&self, client: &KafkaClient, topic: &str, keys: &[Vec<u8>]) -> Result<Receipt, String> {
+        let forms = self.with_serialized(client, topic, keys).await?;
+        let given = (&forms[..], keys.len());
         if !self.retire_keys {
-            return self.shared.give(client, JobAction::Erase, topic, keys).await;
+            return self.shared.give_keys(client, JobAction::Erase, topic, given).await;
         }
         print_error(PRICE_OF_RETIRING);
         let (count, cluster) = (counted(keys.len(), "key"), self.shared.client.cluster_name());
@@ -110,7 +120,51 @@ impl EraseArgs {
             &format!("Erase {count} from {topic} in {cluster}, and retire the topic's encryption keys?"),
             self.shared.yes,
         )?;
-        self.shared.give(client, JobAction::EraseAndRetire, topic, keys).await
+        self.shared.give_keys(client, JobAction::EraseAndRetire, topic, given).await
+    }
+
+    /// The keys, and the bytes that each version of the topic's key schema gives them.
+    async fn with_serialized(
+        &self,
+        client: &KafkaClient,
+        topic: &str,
+        keys: &[Vec<u8>],
+    ) -> Result<Vec<Vec<u8>>, String> {
+        let mut forms = keys.to_vec();
+        let versions = match self.registry.schemas(&self.shared.client, client).await {
+            _ if self.hex => return Ok(forms),
+            Ok(schemas) if schemas.0.is_err() => return Ok(forms),
+            Ok(schemas) => schemas.of_keys(topic).await.map_err(String::from),
+            Err(why) => Err(why),
+        };
+        let versions = match versions {
+            Err(why) if self.registry.registry_url.is_none() => {
+                warn(&format!("keys that were serialized with a schema are not erased: {why}"));
+                Vec::new()
+            }
+            versions => versions?,
+        };
+        let mut misfits = 0;
+        for key in keys.iter().filter(|_| !versions.is_empty()) {
+            let (before, text) = (forms.len(), String::from_utf8_lossy(key));
+            forms.extend(versions.iter().flat_map(|schema| schema.key_forms(&text)).map(|[stored, _]| stored));
+            misfits += usize::from(forms.len() == before);
+        }
+        if misfits > 0 {
+            warn(&format!(
+                "subject {topic}-key cannot serialize {}, which only plain-text keys can match",
+                counted(misfits, "key")
+            ));
+        }
+        forms.sort_unstable();
+        forms.dedup();
+        if forms.len() > JOB_KEYS_MAX {
+            let most = grouped((JOB_KEYS_MAX * keys.len() / forms.len()) as u64);
+            return Err(format!(
+                "with the schemas of subject {topic}-key, a job accepts at most {most} keys; nothing was changed. Split the file"
+            ));
+        }
+        Ok(forms)
     }
 
     /// Sorted, each once. No error repeats a key, since errors end up in logs.
@@ -168,7 +222,7 @@ fn flaw_of(line: &str) -> Option<&'static str> {
     }
 }
 
-fn from_hex(text: &str) -> Option<Vec<u8>> {
+pub(super) fn from_hex(text: &str) -> Option<Vec<u8>> {
     let digits: Vec<u32> = text.trim().chars().map(|digit| digit.to_digit(16)).collect::<Option<_>>()?;
     digits.chunks(2).map(|pair| u8::try_from(pair.first()? * 16 + pair.get(1)?).ok()).collect()
 }

@@ -35,10 +35,10 @@ const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 // A doc comment would become the help of the command.
 #[derive(Args)]
 pub(super) struct JobArgs {
-    /// Wait up to this many seconds for all brokers to complete the job, including brokers that are down. By default,
-    /// the command waits only for live brokers and tiered storage
-    #[arg(long, value_name = "SECONDS", global = true)]
-    timeout: Option<u32>,
+    /// Wait this long, such as 90s or 5m, for all brokers to complete the job, including brokers that are down. By
+    /// default, the command waits only for live brokers and tiered storage
+    #[arg(long, value_name = "DURATION", value_parser = super::consume::span_or_zero, global = true)]
+    timeout: Option<Duration>,
 
     /// Write the receipt to this file as JSON [default for an erasure: erasure-TOPIC-JOB.json]
     #[arg(long, value_name = "FILE", global = true)]
@@ -70,6 +70,17 @@ impl JobArgs {
         topic: &str,
         keys: &[Vec<u8>],
     ) -> Result<Receipt, String> {
+        self.give_keys(client, action, topic, (keys, keys.len())).await
+    }
+
+    /// The user has named `count` keys, each of which may have several forms among `keys`.
+    pub(super) async fn give_keys(
+        &self,
+        client: &KafkaClient,
+        action: JobAction,
+        topic: &str,
+        (keys, count): (&[Vec<u8>], usize),
+    ) -> Result<Receipt, String> {
         let given = client.give_order(action, topic, keys).await.map_err(|error| match error.code() {
             ErrorCode::TopicAuthorizationFailed => format!("missing Delete permission on topic {topic}"),
             ErrorCode::ClusterAuthorizationFailed => "missing Alter permission on the cluster".to_owned(),
@@ -82,18 +93,21 @@ impl JobArgs {
         print_error(&format!(
             "Job {id} started. If this command is interrupted, resume waiting with: ottla erase --order {id}"
         ));
-        self.follow(client, id).await
+        self.report(self.wait(client, id).await?.for_keys(count))
     }
 
     /// Waits for a job, prints its receipt and stores it.
     pub(super) async fn follow(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
-        let receipt = self.wait(client, id).await?;
+        self.report(self.wait(client, id).await?)
+    }
+
+    fn report(&self, receipt: Receipt) -> Result<Receipt, String> {
         if self.json {
             print_json(&receipt);
         } else {
             print_line(&receipt);
         }
-        let JobDetails { topic, keys, .. } = &receipt.order;
+        let JobDetails { id, topic, keys, .. } = &receipt.order;
         // The name comes from the cluster, and must not lead into another folder.
         let default = || (*keys > 0).then(|| format!("erasure-{}-{id}.json", topic.replace('/', "_")).into());
         if let Some(file) = self.receipt.clone().or_else(default) {
@@ -117,7 +131,7 @@ impl JobArgs {
         let mut known = None;
         loop {
             let answer = client.orders(Some(id)).await;
-            let is_late = self.timeout.is_some_and(|limit| env.now() >= began + Duration::from_secs(limit.into()));
+            let is_late = self.timeout.is_some_and(|limit| env.now() - began >= limit);
             match answer.map(|mut list| list.orders.pop().map(|job| Receipt::new(list.cluster_id, job))) {
                 Ok(Some(receipt)) if self.is_over(&receipt.order) => return Ok(receipt),
                 Ok(Some(receipt)) => {

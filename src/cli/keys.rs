@@ -1,14 +1,20 @@
 //! `ottla keys`: the most frequent keys of a topic.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::Args;
 
-use super::client::{ClientArgs, run_command};
+use super::client::{ClientArgs, run_command, with_schema_stack};
+use super::erase::from_hex;
 use super::output::{print_json, print_table};
 use super::print_line;
+use super::registry_access::RecordRegistryArgs;
 use ottla_base::phrases::grouped;
+use ottla_client::KafkaClient;
 use ottla_client::facts::{FrequentKey, HotKeys, percent};
+use ottla_schemas::{Framed, JsonStyle};
+use ottla_tools::records::KeyOrValue;
 
 /// Of a key's partitions.
 const NAMED_MAX: usize = 8;
@@ -31,20 +37,62 @@ pub(super) struct KeysArgs {
     json: bool,
 
     #[command(flatten)]
+    registry: RecordRegistryArgs,
+
+    #[command(flatten)]
     client: ClientArgs,
 }
 
 impl KeysArgs {
     pub(super) fn run(self) -> ExitCode {
-        run_command(async |env| {
-            let found = self.client.connect(&env).await?.hot_keys(&self.topic).await?;
-            if self.json {
-                print_json(&found)
-            } else {
-                print_keys(&found)
-            }
-            Ok(())
+        with_schema_stack(|| {
+            run_command(async |env| {
+                let client = self.client.connect(&env).await?;
+                let mut found = client.hot_keys(&self.topic).await?;
+                let decoded = self.decoded(&client, &found.keys).await;
+                if self.json {
+                    let mut json = serde_json::to_value(&found).map_err(|why| why.to_string())?;
+                    for (at, text) in decoded {
+                        json["keys"][at]["decoded"] = text.into();
+                    }
+                    print_json(&json)
+                } else {
+                    decoded.into_iter().for_each(|(at, text)| found.keys[at].key = text);
+                    print_keys(&found)
+                }
+                Ok(())
+            })
         })
+    }
+
+    /// The JSON of the keys that have a schema, by position. The others stay hexadecimal.
+    async fn decoded(&self, client: &KafkaClient, keys: &[FrequentKey]) -> BTreeMap<usize, String> {
+        let binary: Vec<_> = keys
+            .iter()
+            .enumerate()
+            .filter_map(|(at, key)| Some((at, from_hex(key.key.strip_prefix("0x")?)?)))
+            .collect();
+        let framed: Vec<_> =
+            binary.iter().filter_map(|(at, key)| Some((*at, Framed::parse(key, None).ok()?))).collect();
+        let mut decoded = BTreeMap::new();
+        if !framed.iter().any(|(_, key)| key.is_deliberate()) {
+            return decoded;
+        }
+        let Ok(schemas) = self.registry.schemas(&self.client, client).await else { return decoded };
+        let mut known = BTreeMap::new();
+        for id in framed.iter().map(|(_, key)| key.schema).collect::<std::collections::BTreeSet<_>>() {
+            known.insert(id, schemas.named(id, &KeyOrValue::Key.subject(&self.topic)).await);
+        }
+        for (at, key) in framed {
+            let mut json = String::new();
+            if known[&key.schema]
+                .as_ref()
+                .is_ok_and(|schema| schema.decode(JsonStyle::Readable, &key, &mut json).is_ok())
+            {
+                decoded.insert(at, json);
+            }
+        }
+        decoded
     }
 }
 

@@ -24,6 +24,7 @@ mod configs;
 mod console_consumer;
 mod console_producer;
 mod console_properties;
+mod console_schemas;
 mod consume;
 mod dev;
 mod doctor;
@@ -32,6 +33,7 @@ mod dump;
 mod encryption;
 mod erase;
 mod fault;
+mod get;
 mod group_tables;
 mod groups;
 mod help;
@@ -41,6 +43,7 @@ mod kafka_configs;
 mod kafka_consumer_groups;
 mod kafka_dirs;
 mod keys;
+mod librdkafka_properties;
 mod logging;
 mod migrate;
 mod mirror_commands;
@@ -184,6 +187,7 @@ fn run_with_broker_flags() -> ExitCode {
             Err(refusal) => refuse(&refusal, 2),
         };
     }
+    warn_of_unused_flags(&cli);
     let signals = Signals::end_the_process(is_broker);
     let load = || Ok(Config::load_on(sources(&cli, environment())?, MACHINE).map_err(|e| e.to_string())?.config);
     match &cli.command {
@@ -222,6 +226,25 @@ fn run_with_broker_flags() -> ExitCode {
         Some(Command::Export(export)) => export.run(&with_host_name(loaded).config),
         Some(Command::Storage(storage)) => storage.run(&with_host_name(loaded)),
         _ => serving::serve(with_host_name(loaded), cluster_id, &signals),
+    }
+}
+
+/// The broker's flags are accepted before and after any of its commands, but some commands read no broker settings.
+fn warn_of_unused_flags(cli: &Cli) {
+    let advice = match cli.command {
+        Some(Command::Redrive(_) | Command::Schemas(_) | Command::Doctor(_)) => {
+            "; to select a cluster, use --profile or --command-config"
+        }
+        Some(Command::Docs { .. } | Command::Text { .. } | Command::Completion(_)) => "",
+        _ => return,
+    };
+    let flags = [
+        ("--config", cli.config.is_some()),
+        ("--override", !cli.overrides.is_empty()),
+        ("--data-dir", cli.data_dir.is_some()),
+    ];
+    for (flag, _) in flags.into_iter().filter(|(_, is_given)| *is_given) {
+        streaming::warn(&format!("{flag} configures a broker and has no effect on this command{advice}"));
     }
 }
 

@@ -4,17 +4,28 @@ use std::fs::File;
 use std::io::{self, IsTerminal, Read};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::time::Duration;
 
 use clap::Args;
 
-use super::client::ClientArgs;
+use super::client::{ClientArgs, with_schema_stack};
 use super::print_error;
+use super::registry_access::RecordRegistryArgs;
 use super::signals::Signals;
-use super::streaming::{CODECS, codec_named, complain, run_stream, separator, until_signal};
+use super::streaming::{CODECS, codec_named, complain, run_stream, separator, until_signal, warn};
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
+use ottla_client::KafkaClient;
 use ottla_records::Header;
-use ottla_tools::records::{LineFormat, LineMeaning, LineRules, StopRequest, TopicProducer, produce_lines};
+use ottla_schemas::JsonStyle;
+use ottla_tools::records::{
+    InputChecks, KeyOrValue, LineFormat, LineHandling, LineMeaning, LineRules, PartSchema, Partitioner, RecordEncoder,
+    StopRequest, TopicProducer, produce_lines,
+};
+
+const SCHEMAS: &str = "Schema options";
+/// How long the check for a forgotten --encode may delay the first record.
+const SUBJECT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Produce records to a topic, one per line of standard input or a file.
 ///
@@ -31,6 +42,7 @@ use ottla_tools::records::{LineFormat, LineMeaning, LineRules, StopRequest, Topi
   echo hello | ottla produce greetings
   ottla produce orders --file orders.txt --key-separator : --header source=import
   echo '{"key":"o-17","value":{"total":12.50},"headers":{"trace":"a1"}}' | ottla produce orders --json
+  echo '{"amount":12.50,"day":"2026-02-05"}' | ottla produce payments --encode
   echo o-17 | ottla produce orders --tombstones
   ottla consume orders --until end --json | ottla produce orders-copy --json"#)]
 pub(super) struct ProduceArgs {
@@ -85,13 +97,54 @@ pub(super) struct ProduceArgs {
     #[arg(long, conflicts_with = "json")]
     exact: bool,
 
+    /// The hash that chooses a key's partition: murmur2 (Java), crc32 (librdkafka) or fnv1a (Sarama) [default: the
+    /// profile's partitioner, or murmur2]
+    #[arg(long, value_name = "NAME", value_parser = Partitioner::named)]
+    partitioner: Option<Partitioner>,
+
+    /// Serialize JSON keys and values with the latest schemas of the subjects TOPIC-key and TOPIC-value.
+    ///
+    /// If one of the two subjects does not exist, that part is stored as plain text. With --json, a line from `ottla
+    /// consume --decode --json` keeps its schema ID and message type. The options below imply --encode.
+    #[arg(long, short, help_heading = SCHEMAS)]
+    encode: bool,
+
+    /// Serialize values with the schema of this subject.
+    #[arg(long, visible_alias = "value-subject", help_heading = SCHEMAS)]
+    subject: Option<String>,
+
+    /// Serialize values with this version of the subject instead of the latest.
+    #[arg(long, value_name = "N", help_heading = SCHEMAS)]
+    schema_version: Option<u32>,
+
+    /// The Protobuf message type of the values [default: the first in the file]
+    #[arg(long, value_name = "TYPE", help_heading = SCHEMAS)]
+    message: Option<String>,
+
+    /// Serialize keys with the latest schema of this subject.
+    #[arg(long, value_name = "SUBJECT", help_heading = SCHEMAS)]
+    key_subject: Option<String>,
+
+    /// The Protobuf message type of the keys [default: the first in the file]
+    #[arg(long, value_name = "TYPE", help_heading = SCHEMAS)]
+    key_message: Option<String>,
+
+    #[command(flatten)]
+    registry: RecordRegistryArgs,
+
     #[command(flatten)]
     client: ClientArgs,
 }
 
 impl ProduceArgs {
     pub(super) fn run(&self, signals: &Signals) -> ExitCode {
-        run_stream(async |env| self.produce(&env, signals).await)
+        let run = || run_stream(async |env| self.produce(&env, signals).await);
+        if self.encodes() { with_schema_stack(run) } else { run() }
+    }
+
+    fn encodes(&self) -> bool {
+        let names = [&self.subject, &self.message, &self.key_subject, &self.key_message];
+        self.encode || self.schema_version.is_some() || names.iter().any(|name| name.is_some())
     }
 
     async fn produce(&self, env: &Env, signals: &Signals) -> Result<ExitCode, String> {
@@ -101,7 +154,13 @@ impl ProduceArgs {
             None => Box::new(io::stdin()),
         };
         let client = self.client.connect(env).await?;
+        let handling = Box::pin(self.handling(&client)).await?;
+        let is_new = client.topic(&self.topic).await.is_ok_and(|found| found.is_none());
         let mut producer = TopicProducer::open(&client, &self.topic, codec_named(&self.compression)).await?;
+        if is_new {
+            warn(&format!("topic {} did not exist and was created", self.topic));
+        }
+        producer.place_keys_by(self.partitioner()?);
         if let Some(partition) = self.partition.filter(|partition| *partition >= producer.partitions()) {
             let has = counted(producer.partitions(), "partition");
             return Err(format!("--partition {partition}: topic {} has {has}, numbered from 0", self.topic));
@@ -109,14 +168,78 @@ impl ProduceArgs {
         if file.is_none() && io::stdin().is_terminal() {
             print_error("Enter one record per line. Press Ctrl-D to finish.");
         }
-        let (format, stop) = (self.format(), StopRequest::default());
-        let produced = produce_lines(env, &mut producer, &format, input, &stop);
+        let stop = StopRequest::default();
+        let produced = produce_lines(env, &mut producer, handling, input, &stop);
         if let (Err(why), signal) = until_signal(env, signals, &stop, produced).await {
             let failed = complain(&why);
             return Ok(signal.unwrap_or(failed));
         }
         print_error(&format!("Stored {} in {}.", counted(producer.stored(), "record"), self.topic));
         Ok(ExitCode::SUCCESS)
+    }
+
+    fn partitioner(&self) -> Result<Partitioner, String> {
+        if self.partitioner.is_some() && self.partition.is_some() {
+            warn("--partitioner has no effect with --partition");
+        }
+        let of_profile = self.client.properties()?.get("partitioner").and_then(|name| Partitioner::named(name).ok());
+        Ok(self.partitioner.or(of_profile).unwrap_or_default())
+    }
+
+    async fn handling(&self, client: &KafkaClient) -> Result<LineHandling, String> {
+        let mut checks = InputChecks::new(warn);
+        let encoder = if self.encodes() { Some(self.encoder(client).await?) } else { None };
+        if encoder.is_none() {
+            if self.registry.registry_url.is_some() {
+                warn("--registry-url serializes nothing without --encode");
+            }
+            let subject = KeyOrValue::Value.subject(&self.topic);
+            let exists = async {
+                let schemas = self.registry.schemas(&self.client, client).await.ok()?;
+                schemas.registry().ok()?.versions(&subject, false).await.ok()
+            };
+            let found = client.env().timeout(SUBJECT_CHECK_TIMEOUT, exists).await.flatten();
+            checks.subject = found.map(|_| subject);
+        }
+        Ok(LineHandling { format: self.format(), encoder, checks: Some(checks) })
+    }
+
+    async fn encoder(&self, client: &KafkaClient) -> Result<RecordEncoder, String> {
+        let schemas = self.registry.schemas(&self.client, client).await?;
+        let mut encoder = RecordEncoder::new(schemas.clone(), &self.topic, JsonStyle::Readable);
+        let has_keys = self.json || self.tombstones || self.key.is_some() || self.key_separator.is_some();
+        if !has_keys && (self.key_subject.is_some() || self.key_message.is_some()) {
+            warn("--key-subject and --key-message have no effect, because the records have no key");
+        }
+        let has_values = !self.tombstones || self.key_separator.is_some();
+        let parts = [
+            (KeyOrValue::Key, &self.key_subject, None, &self.key_message, has_keys),
+            (KeyOrValue::Value, &self.subject, self.schema_version, &self.message, has_values),
+        ];
+        for (part, given, version, message, _) in parts.into_iter().filter(|(.., is_present)| *is_present) {
+            let (subject, is_chosen) =
+                (given.clone().unwrap_or_else(|| part.subject(&self.topic)), given.is_some() || version.is_some());
+            let Some(schema) = schemas.of_subject(&subject, version).await? else {
+                let is_last = part == KeyOrValue::Value || !has_values;
+                if is_chosen || message.is_some() || is_last && !self.json && encoder.parts[0].is_none() {
+                    return Err(format!("subject {subject} does not exist; list subjects with `ottla schemas list`"));
+                }
+                continue;
+            };
+            if let Some(name) = message {
+                schema.parsed.message_named(name).map_err(|why| format!("subject {subject}: {why}"))?;
+            }
+            if is_chosen || !self.json {
+                let version = schema.version.unwrap_or_default();
+                print_error(&format!(
+                    "Serializing {}s with subject {subject}, version {version} (ID {}).",
+                    part.name(),
+                    schema.id
+                ));
+            }
+            encoder.parts[part as usize] = Some(PartSchema { schema, message: message.clone(), is_chosen });
+        }
+        Ok(encoder)
     }
 
     fn format(&self) -> LineFormat {

@@ -1,20 +1,30 @@
 //! How a command is told where a schema registry is and how to log in.
 //!
-//! Invariants: an option about TLS is refused with an address that has none; no error shows a secret.
+//! Invariants: a flag wins over the client properties. Credentials in those go only to the registry that they name, or
+//! that belongs to their cluster. An option about TLS is refused with an address that has none. No error shows a secret.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use clap::Args;
 
+use super::client::{ClientArgs, ClientProperties, SecurityArgs};
+use super::streaming::warn;
 use super::{environment, read_text};
 use ottla_base::env::Env;
-use ottla_config::JavaOptions;
+use ottla_client::{ConfigResource, KafkaClient};
+use ottla_config::{HttpAddress, JavaOptions};
 use ottla_security::Secret;
+use ottla_security::acl::Operation;
 use ottla_security::web_access::WebAccess;
+use ottla_tools::records::RecordSchemas;
 use ottla_tools::remote_registry::{RemoteRegistry, basic_login, bearer_login};
 
+pub(super) const LOCAL_REGISTRY: &str = "http://localhost:8081";
+const URL_KEY: &str = "schema.registry.url";
+const PREFIX: &str = "schema.registry.";
 /// Longer than a registry waits for its topic, so that its reason arrives.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -31,9 +41,9 @@ const TLS_OPTIONS: [(&str, &str); 5] = [
 #[derive(Args)]
 #[command(next_help_heading = "Registry options")]
 pub(super) struct RegistryAccessArgs {
-    /// The schema registry URL, as in schema.registry.url.
-    #[arg(long, global = true, default_value = "http://localhost:8081")]
-    url: String,
+    /// The schema registry URL [default: the profile's schema.registry.url, or http://localhost:8081]
+    #[arg(long, global = true, visible_alias = "registry-url")]
+    url: Option<String>,
 
     /// The user for basic authentication. The password is read from --password, --password-file or
     /// OTTLA_REGISTRY_PASSWORD.
@@ -72,12 +82,127 @@ pub(super) struct RegistryAccessArgs {
     /// A file that contains the private key's password. Alternatively, set OTTLA_REGISTRY_KEY_PASSWORD.
     #[arg(long, global = true, value_name = "FILE")]
     key_password_file: Option<PathBuf>,
+
+    #[command(flatten)]
+    security: SecurityArgs,
+}
+
+// The registry of a command that reads or writes records. A doc comment would become the help of the command.
+#[derive(Args)]
+pub(super) struct RecordRegistryArgs {
+    /// The schema registry URL [default: the profile's schema.registry.url, or the cluster's built-in registry]
+    #[arg(long, value_name = "URL", visible_alias = "schema-registry", help_heading = "Connection options")]
+    pub registry_url: Option<String>,
+}
+
+impl RecordRegistryArgs {
+    /// Fails for a registry that is configured wrongly. One that is merely unknown fails when a schema is needed.
+    pub(super) async fn schemas(&self, args: &ClientArgs, client: &KafkaClient) -> Result<RecordSchemas, String> {
+        let properties = args.properties()?;
+        let url = match self.registry_url.as_deref().or(properties.get(URL_KEY)) {
+            Some(url) => url.to_owned(),
+            None => {
+                let is_encrypted =
+                    properties.get("security.protocol").is_some_and(|name| name.to_uppercase().ends_with("SSL"));
+                let Some(url) = built_in_registry(client, is_encrypted).await else {
+                    let why =
+                        format!("no schema registry is known; use --registry-url, or set {URL_KEY} in the profile");
+                    return Ok(RecordSchemas(Err(why)));
+                };
+                url
+            }
+        };
+        Ok(RecordSchemas(Ok(Arc::new(registry_by(client.env(), &url, properties)?))))
+    }
+}
+
+/// The URL of the registry of an Ottla broker, if the client may read the broker's settings.
+async fn built_in_registry(client: &KafkaClient, is_encrypted: bool) -> Option<String> {
+    client.may_on_cluster(Operation::DescribeConfigs).await.ok()?.then_some(())?;
+    for broker in client.describe_cluster().await.ok()?.brokers.into_iter().take(5) {
+        let settings = client.describe_configs(&ConfigResource::Broker(broker.id)).await.ok()??;
+        let listener = settings.into_iter().find(|setting| setting.effective.name == "ottla.registry.listener")?;
+        let Some(address) = listener.effective.value.as_deref().and_then(HttpAddress::parse) else { continue };
+        let scheme = if address.is_encrypted.unwrap_or(is_encrypted) { "https" } else { "http" };
+        // Not the listener's own host, which may be a loopback address of another machine.
+        let host = if broker.host.contains(':') { format!("[{}]", broker.host) } else { broker.host };
+        return Some(format!("{scheme}://{host}:{}", address.port));
+    }
+    None
+}
+
+/// True for a client property that is about the schema registry.
+pub(super) fn is_registry_property(key: &str) -> bool {
+    [PREFIX, "basic.auth.", "bearer.auth."].iter().any(|start| key.starts_with(start))
+}
+
+/// The registry at `url`, with the credentials of `properties` unless those are meant for another registry.
+fn registry_by(env: &Env, url: &str, properties: &ClientProperties) -> Result<RemoteRegistry, String> {
+    let same = |one: &str| one.trim().trim_end_matches('/') == url.trim().trim_end_matches('/');
+    if properties.get(URL_KEY).is_some_and(|own| !same(own) && !own.split(',').any(same)) {
+        return registry_of(env, url, &BTreeMap::new());
+    }
+    let values = properties.resolved()?;
+    let url = values.get(URL_KEY).filter(|_| properties.get(URL_KEY).is_some_and(same)).map_or(url, String::as_str);
+    registry_of(env, url, &values).map_err(|why| properties.blame(&why))
+}
+
+/// The first registry in `urls`, with Confluent's properties for Java or for librdkafka.
+pub(super) fn registry_of(env: &Env, urls: &str, values: &BTreeMap<String, String>) -> Result<RemoteRegistry, String> {
+    let get = |key: &str| {
+        values.get(&format!("{PREFIX}{key}")).or(values.get(key)).map(|it| it.trim()).filter(|it| !it.is_empty())
+    };
+    let first = urls.split(',').next().unwrap_or_default().trim().trim_end_matches('/');
+    let (scheme, rest) = first.split_once("://").unwrap_or_default();
+    let (in_url, rest) = rest.rsplit_once('@').map_or((None, rest), |(user, rest)| (Some(user), rest));
+    if !["http", "https"].contains(&&*scheme.to_lowercase()) || rest.is_empty() {
+        return Err(format!("invalid schema registry URL: expected one such as {LOCAL_REGISTRY}"));
+    }
+    let url = format!("{scheme}://{rest}");
+    let in_url = in_url.map(|text| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned());
+    let user_info = match get("basic.auth.credentials.source").map(str::to_uppercase).as_deref() {
+        Some("SASL_INHERIT") => {
+            let why = "basic.auth.credentials.source=SASL_INHERIT requires sasl.username and sasl.password; use basic.auth.user.info instead";
+            Some(
+                get("sasl.username")
+                    .zip(get("sasl.password"))
+                    .map(|(user, password)| format!("{user}:{password}"))
+                    .ok_or(why)?,
+            )
+        }
+        _ => get("basic.auth.user.info").map(str::to_owned).or(in_url),
+    };
+    let basic = |text: String| {
+        text.split_once(':')
+            .map(|(user, password)| basic_login(user, password))
+            .ok_or("basic.auth.user.info: expected USER:PASSWORD")
+    };
+    let authorization = user_info.map(basic).transpose()?.or(get("bearer.auth.token").map(bearer_login));
+    let own = values.iter().filter_map(|(key, value)| Some((key.strip_prefix(PREFIX)?.to_owned(), value.clone())));
+    let mut tls: BTreeMap<_, _> = own.filter(|(key, _)| key.starts_with("ssl.")).collect();
+    if let Some(path) = tls.remove("ssl.ca.location") {
+        tls.insert("ssl.truststore.location".into(), path);
+    }
+    // As in Confluent's clients, the TLS settings for the brokers apply unless the registry has its own.
+    if tls.is_empty() {
+        tls.extend(
+            values.iter().filter(|(key, _)| key.starts_with("ssl.")).map(|(key, value)| (key.clone(), value.clone())),
+        );
+    }
+    let access = WebAccess::to(&url, &tls, &JavaOptions::of(&environment()), &|path| std::fs::read(path))?;
+    Ok(RemoteRegistry { env: env.clone(), url, access: WebAccess { timeout: TIMEOUT, ..access }, authorization })
 }
 
 impl RegistryAccessArgs {
     /// Reads the files and variables. The error names the option.
     pub(super) fn registry(&self, env: &Env) -> Result<RemoteRegistry, String> {
-        let url = self.url.trim().trim_end_matches('/');
+        let properties = self.security.properties()?;
+        let of_profile = properties.get(URL_KEY).map(|url| registry_by(env, url, properties)).transpose()?;
+        if self.url.is_none() && of_profile.is_none() && properties.get("bootstrap.servers").is_some() {
+            warn(&properties.blame(&format!("{URL_KEY} is not set, so this command uses {LOCAL_REGISTRY}")));
+        }
+        let url = self.url.as_deref().or(of_profile.as_ref().map(|registry| &*registry.url)).unwrap_or(LOCAL_REGISTRY);
+        let url = url.trim().trim_end_matches('/');
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
         if url.contains('@') {
             return Err("--url must not contain credentials: use --user and --password-file".into());
@@ -92,7 +217,10 @@ impl RegistryAccessArgs {
         let access = WebAccess::to(url, &tls, &JavaOptions::of(&environment()), &|path| std::fs::read(path));
         let access = access.map_err(|why| TLS_OPTIONS.iter().fold(why, |why, (key, name)| why.replace(key, name)))?;
         let access = WebAccess { timeout: TIMEOUT, ..access };
-        Ok(RemoteRegistry { env: env.clone(), url: url.to_owned(), access, authorization: self.authorization()? })
+        let of_profile = of_profile.as_ref().filter(|registry| registry.url == url);
+        let access = of_profile.filter(|_| tls.is_empty()).map_or(access, |registry| registry.access.clone());
+        let authorization = self.authorization()?.or_else(|| of_profile?.authorization.clone());
+        Ok(RemoteRegistry { env: env.clone(), url: url.to_owned(), access, authorization })
     }
 
     fn authorization(&self) -> Result<Option<Secret>, String> {

@@ -63,6 +63,7 @@ enum SchemasAction {
     ///
     /// The schema's ID, version, type and references are written to standard error, so you can redirect the schema to a
     /// file.
+    #[command(visible_aliases = ["describe", "get"])]
     Show {
         /// The subject, such as orders-value. With --id, the subject is used only to choose the schema context in which
         /// to look up the ID.

@@ -107,7 +107,9 @@ async fn list(client: &KafkaClient, with_internal: bool, json: bool) -> Result<(
         });
         print_json(&topics.collect::<Vec<_>>());
     } else if topics.is_empty() {
-        print_error("No topics found. Create one with: ottla topics create NAME");
+        print_error(
+            "No topics found. With ACLs, you see only the topics that you may describe. To create one: ottla topics create NAME",
+        );
     } else {
         let rows = topics.iter().map(|topic| {
             let (partitions, replicas) = (topic.partitions.len().to_string(), topic.replication_factor().to_string());

@@ -72,7 +72,7 @@ pub use java_pattern::{JavaPattern, Replacement, java_pattern_within};
 pub use layers::{Config, ConfigError, Loaded, SettingSource, Sources, later_settings};
 pub use listeners::{ListenerSetting, SecurityProtocol};
 pub use manual::configuration_markdown;
-pub use properties::parse as parse_properties;
+pub use properties::{PropertyEntry, parse as parse_properties};
 pub use providers::{KubernetesObject, Machine, ReadKubernetes, ReadText};
 pub use rules::duration_ms;
 pub use schema_settings::{HttpAddress, PublicUrl, SubjectStrategy};

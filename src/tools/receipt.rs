@@ -79,8 +79,16 @@ impl Receipt {
         };
         let out_of_reach = out_of_reach.iter().map(ToString::to_string).collect();
         let is_complete = not_reached.is_empty();
-        let warnings = unmatched_keys(&job).filter(|_| is_complete).into_iter().collect();
+        let warnings = unmatched_keys(&job, job.keys).filter(|_| is_complete).into_iter().collect();
         Receipt { cluster_id, is_complete, reached, not_reached, out_of_reach, warnings, order: job }
+    }
+
+    /// The receipt of a job whose keys are the forms of `count` keys. Only one form of each is expected to match.
+    pub fn for_keys(self, count: usize) -> Receipt {
+        Receipt {
+            warnings: unmatched_keys(&self.order, count).filter(|_| self.is_complete).into_iter().collect(),
+            ..self
+        }
     }
 }
 
@@ -127,14 +135,14 @@ impl fmt::Display for Receipt {
 }
 
 /// Reports count records, not keys. A key that matched has at least one record in some report, which gives a bound.
-fn unmatched_keys(job: &JobDetails) -> Option<String> {
+fn unmatched_keys(job: &JobDetails, keys: usize) -> Option<String> {
     let work = job.nodes.iter().map(|(_, work)| work).chain(&job.tier);
     let removed = work.fold(0, |sum: u64, work| sum.saturating_add(work.records_removed));
-    let unmatched = (job.keys as u64).checked_sub(removed).filter(|count| *count > 0)?;
+    let unmatched = (keys as u64).checked_sub(removed).filter(|count| *count > 0)?;
     Some(match removed {
         0 => format!("no key matched, so no record was removed. {CHECK_KEYS}"),
         _ => {
-            format!("at least {} of {} matched no record. {CHECK_KEYS}", grouped(unmatched), counted(job.keys, "key"))
+            format!("at least {} of {} matched no record. {CHECK_KEYS}", grouped(unmatched), counted(keys, "key"))
         }
     })
 }

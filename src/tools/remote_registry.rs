@@ -59,6 +59,15 @@ impl RemoteFailure {
     pub fn is_about_the_schema(&self) -> bool {
         self.status == 409 || self.code == 42201
     }
+
+    /// True if a registry, and not some other server, says that the subject, version or schema does not exist.
+    pub fn is_not_found(&self) -> bool {
+        self.status == 404 && self.code != 404
+    }
+
+    pub fn lacks_subject(&self) -> bool {
+        self.code == SUBJECT_NOT_FOUND
+    }
 }
 
 /// Logs in with a password.
@@ -93,6 +102,16 @@ impl RemoteRegistry {
     pub async fn by_id(&self, id: u32, subject: Option<&str>) -> Result<Value, RemoteFailure> {
         let subject = subject.map(|subject| format!("?subject={}", encoded(subject))).unwrap_or_default();
         self.ask(&format!("/schemas/ids/{id}{subject}"), None).await
+    }
+
+    pub async fn by_guid(&self, guid: &str) -> Result<Value, RemoteFailure> {
+        self.ask(&format!("/schemas/guids/{}", encoded(guid)), None).await
+    }
+
+    /// The version of a subject that has this schema.
+    pub async fn look_up(&self, subject: &str, draft: &SchemaDraft) -> Result<Value, RemoteFailure> {
+        let path = format!("/subjects/{}?normalize={}", encoded(subject), draft.normalize);
+        self.ask(&path, Some(&self.body(draft).await?)).await
     }
 
     /// Adds a version unless the subject has this schema. The answer has its `id`; in newer registries its `version`.

@@ -6,6 +6,7 @@ import re
 import threading
 import time
 from concurrent.futures import ThreadPoolExecutor
+from decimal import Decimal
 from html import unescape
 from pathlib import Path
 from typing import Any
@@ -173,6 +174,75 @@ def test_records_with_schemas() -> None:
     typed = read("refunds")[6]
     assert AvroDeserializer(registry)(typed.value(), None) == {"id": LONG_MAX, "note": "typed"}
     assert (typed.key(), typed.headers()) == (MARKUP.encode(), [("a", MARKUP.encode())])
+
+
+def test_amounts_are_typed_shown_and_searched_as_numbers() -> None:
+    """The form starts from an example. A pointer finds a nullable field with and without the name of its branch."""
+    create(1, "amounts")
+    registry = SchemaRegistryClient({"url": site().url("registry"), "basic.auth.user.info": f"admin:{password('admin')}"})
+    schema = json.dumps({"type": "record", "name": "Amount", "fields": [
+        {"name": "amount", "type": {"type": "bytes", "logicalType": "decimal", "precision": 18, "scale": 2}},
+        {"name": "email", "type": ["null", "string"], "default": None}]})
+    context = SerializationContext("amounts", MessageField.VALUE)
+    write("amounts", [{"value": AvroSerializer(registry, schema)({"amount": Decimal("339.06"), "email": None}, context)}])
+    with Tab() as tab:
+        tab.go("topics/amounts/records/new")
+        assert json.loads(tab.page.get_by_label("Value", exact=True).input_value()) == {"amount": 0, "email": ""}
+        tab.fill({"Value": '{"amount": "12.50", "email": "a@b.c"}'})
+        tab.press("Produce")
+        tab.shows('"amount": 12.50')
+        for pointer, operator, text, found in (("/amount", "gt", "100", "339.06"), ("/email", "equals", "a@b.c", "12.50"),
+                                               ("/email/string", "equals", "a@b.c", "12.50")):
+            tab.go("topics/amounts/records")
+            _show(tab, {"Search": text, "Search in": "json", "Name": pointer, "Operator": operator})
+            assert [json.loads(it, parse_float=str)["amount"] for it in values(tab)] == [found]
+    assert AvroDeserializer(registry)(read("amounts")[1].value(), None) == {"amount": Decimal("12.50"), "email": "a@b.c"}
+
+
+def test_an_unedited_copy_is_exact() -> None:
+    """A second message type, a binary key, value and header, and a tombstone keep their bytes and their partition."""
+    create(3, "copies")
+    text = 'syntax = "proto3"; message OrderPlaced { string id = 1; } message OrderCancelled { string id = 1; }'
+    found = site().registry().post("/subjects/copies-value/versions", {"schema": text, "schemaType": "PROTOBUF"}).ok()
+    cancelled = b"\0" + found["id"].to_bytes(4) + b"\x02\x02\x0a\x01"
+    headers = [("binary", b"\0\0\0\x07"), ("null", None), ("lines", b"a\n b ")]
+    write("copies", [{"partition": 2, "key": key, "value": value, "headers": headers}
+                     for key, value in ((b"\xff", cancelled + b"a"), (b"", (7).to_bytes(8)), (b"k", None))])
+    with Tab() as tab:
+        for offset in range(3):
+            tab.go(f"topics/copies/records/2/{offset}")
+            leave(tab, "Produce a copy")
+            tab.press("Produce")
+            tab.shows(f"Record produced to partition 2 at offset {3 + offset}")
+        tab.go("topics/copies/records/2/3")
+        tab.shows("OrderCancelled")
+        leave(tab, "Produce a copy")
+        tab.fill({"Value": '{"id": "b"}'})
+        tab.press("Produce")
+        tab.shows("Record produced to partition 2 at offset 6")
+    stored = [(it.key(), it.value(), it.headers()) for it in read("copies", 2)]
+    assert stored[3:] == [*stored[:3], (b"\xff", cancelled + b"b", headers)]
+
+
+def test_a_busy_topic_shows_no_open_transaction() -> None:
+    create(1, "busy")
+    is_done = threading.Event()
+
+    def produce() -> None:
+        sender = producer()
+        while not is_done.is_set():
+            sender.produce("busy", b"x")
+            sender.flush()
+
+    with ThreadPoolExecutor(2) as pool, Tab() as tab:
+        running = [pool.submit(produce) for _ in range(2)]
+        try:
+            for _ in range(50):
+                tab.go("topics/busy/records")
+                assert "open transaction" not in tab.page.content()
+        finally:
+            is_done.set()
+    assert [it.result() for it in running] == [None, None] and len(read("busy")) > 50
 
 
 def test_producing_and_following() -> None:

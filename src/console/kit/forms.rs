@@ -108,7 +108,7 @@ impl<'a> FormField<'a> {
     pub(crate) fn checkbox(self) -> Markup {
         html! {
             label.check {
-                input type="checkbox" name=(self.name) value="true" checked[self.visit.flag(self.name)]
+                input type="checkbox" name=(self.name) value="true" checked[self.visit.flag(self.name) || self.visit.form.is_none() && self.initial == "true"]
                     required[self.is_required];
                 span { (self.label) @if !self.hint.is_empty() { " " small { (self.hint) } } }
             }

@@ -79,7 +79,20 @@ impl GroupReport {
                 let advice = "Start the group's consumers, or delete the group if it is no longer needed.";
                 finding(Troubled, &format!("The group has no members and is {}", behind(lag)), advice)
             }
-            Some(_) => pace(lag),
+            Some(_) => match (pace(lag), self.unknown_lags()) {
+                (known, 0) => known,
+                (known, _) if known.health >= Troubled => known,
+                (_, unknown) => {
+                    let others =
+                        if lag.offsets == Some(0) { "has no lag".into() } else { format!("is {}", behind(lag)) };
+                    let advice = format!(
+                        "In the other partitions, the group {others}. A consumer that fails on its first record never commits an offset."
+                    );
+                    let sentence =
+                        format!("Lag is unknown for {} without a committed offset", counted(unknown, "partition"));
+                    finding(Neutral, &sentence, &advice)
+                }
+            },
         }
     }
 }

@@ -69,6 +69,22 @@ pub struct ReportedPartition {
 impl GroupReport {
     /// `None` if there is no such group.
     pub async fn of(client: &KafkaClient, id: &str) -> Result<Option<GroupReport>, ClientError> {
+        let Some(mut report) = GroupReport::of_commits(client, id).await? else { return Ok(None) };
+        let name = |partition: &ReportedPartition| PartitionName::new(&partition.topic, partition.partition);
+        let uncommitted: Vec<_> =
+            report.partitions.iter_mut().filter(|partition| partition.committed.is_none()).collect();
+        let names: Vec<_> = uncommitted.iter().map(|partition| name(partition)).collect();
+        let ends = log_ends(client, names.iter()).await.unwrap_or_default();
+        uncommitted.into_iter().for_each(|partition| partition.end = ends.get(&name(partition)).copied());
+        Ok(Some(report))
+    }
+
+    /// The assigned partitions that may have records, but no committed offset to count their lag from.
+    pub fn unknown_lags(&self) -> usize {
+        self.partitions.iter().filter(|partition| partition.committed.is_none() && partition.end != Some(0)).count()
+    }
+
+    async fn of_commits(client: &KafkaClient, id: &str) -> Result<Option<GroupReport>, ClientError> {
         let Some(group) = client.describe_any_group(id).await? else { return Ok(None) };
         match client.group_facts(id).await {
             Err(error) if error.lacks_facts() => {}

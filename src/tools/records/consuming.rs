@@ -11,14 +11,16 @@ use std::time::Duration;
 
 use tokio::sync::{Semaphore, oneshot};
 
+use super::latest::{KEYS_MAX, LatestPasses};
 use super::printer::{PrintEnd, RecordPrinter};
 use super::ranges::RangePlan;
 use super::record::ShownRecord;
 use super::stop::StopRequest;
 use ottla_base::env::Env;
+use ottla_base::phrases::counted;
 use ottla_client::{
     ClientError, ConsumedRecord, ConsumerReading, FetchedRun, GroupConsumer, GroupConsumerSettings, KafkaClient,
-    ReaderNews, ResetPolicy, TopicInterest, Visible,
+    ReaderNews, ResetPolicy, TopicInterest, TopicReader, Visible,
 };
 
 /// How long a write may go on after a stop was requested.
@@ -72,7 +74,42 @@ impl Consumption {
         let Some(reader) = self.stop.unless_made(Box::pin(plan.reader(client))).await else {
             return Ok(ConsumeEnd::Stopped);
         };
-        let (mut reader, mut idle_since) = (reader?, self.env.now());
+        self.print_all(reader?, warn).await
+    }
+
+    /// Prints the newest record of each key in the ranges, which must have an end. They are read twice, and more often
+    /// if they have very many keys.
+    pub async fn of_latest(
+        &mut self,
+        client: &KafkaClient,
+        plan: &RangePlan,
+        warn: fn(&str),
+    ) -> Result<ConsumeEnd, String> {
+        let (ranges, mut passes) = (plan.stored_ranges(client).await?, LatestPasses::new(KEYS_MAX));
+        while !passes.is_done() && !self.has_enough() {
+            let pass = Box::pin(passes.next(plan.reader_of(client, &ranges), warn));
+            let (Some(positions), Some(printer)) = (self.stop.unless_made(pass).await, &mut self.printer) else {
+                return Ok(ConsumeEnd::Stopped);
+            };
+            printer.selection = Some((positions?, 0));
+            let end = self.print_all(plan.reader_of(client, &ranges), warn).await?;
+            let selection = self.printer.as_mut().and_then(|printer| printer.selection.take());
+            match selection.map_or(0, |(positions, seen)| positions.len() - seen) {
+                _ if end != ConsumeEnd::Done || self.has_enough() => return Ok(end),
+                0 => {}
+                missing => {
+                    let keys = counted(missing, "key");
+                    return Err(format!(
+                        "the output lacks {keys} whose records were compacted or deleted during the run; try again"
+                    ));
+                }
+            }
+        }
+        Ok(ConsumeEnd::Done)
+    }
+
+    async fn print_all(&mut self, mut reader: TopicReader, warn: fn(&str)) -> Result<ConsumeEnd, String> {
+        let mut idle_since = self.env.now();
         while !self.has_enough() {
             let left =
                 self.timeout.map_or(Duration::MAX, |timeout| timeout.saturating_sub(self.env.now() - idle_since));

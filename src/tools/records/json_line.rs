@@ -4,7 +4,8 @@
 //! {"topic":"t","partition":0,"offset":7,"timestamp":1,"key":null,"value":"text","headers":[{"key":"a","value":"b"}]}
 //! ```
 //!
-//! Bytes that are not UTF-8 stand in `key_base64` or `value_base64` instead, also in a header.
+//! Bytes that are not UTF-8 stand in `key_base64` or `value_base64` instead, also in a header. In the line of
+//! a deserialized record, a key or value is nested JSON, followed by `_schema_id` and `_message`, or by `_error`.
 //!
 //! Invariants: a line that was written gives the same record when it is parsed. No number of a key or value passes
 //! through a float. A written line holds no character that commands a terminal.
@@ -16,26 +17,67 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
+use super::decoding::{PartState, RecordView};
+use super::filter::KeyOrValue;
+use super::json_text::{is_json, tokens};
 use super::record::{OutgoingRecord, ShownRecord};
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{is_deceptive, printable};
 use ottla_base::timestamps::parse_timestamp;
 use ottla_records::{Header, NO_TIMESTAMP};
+use ottla_schemas::{SchemaRef, SchemaType};
 
-const RECORD_FIELDS: [&str; 9] =
-    ["topic", "partition", "offset", "timestamp", "key", "key_base64", "value", "value_base64", "headers"];
+const RECORD_FIELDS: [&str; 15] = [
+    "topic",
+    "partition",
+    "offset",
+    "timestamp",
+    "key",
+    "key_base64",
+    "value",
+    "value_base64",
+    "headers",
+    "key_schema_id",
+    "key_message",
+    "key_error",
+    "value_schema_id",
+    "value_message",
+    "value_error",
+];
+/// An error lists only the fields that people write.
+const LISTED_FIELDS: usize = 9;
 const HEADER_FIELDS: [&str; 4] = ["key", "key_base64", "value", "value_base64"];
 /// Of a name that an error quotes.
 const QUOTED_CHARS_MAX: usize = 60;
 
+/// What a line says about its key or its value, other than the bytes.
+#[derive(Default)]
+pub(super) struct PartNote {
+    /// It was a JSON string, and has lost its quotes.
+    pub is_string: bool,
+    /// It was Base64, or could not be deserialized, and so has its final form.
+    pub is_binary: bool,
+    pub schema: Option<SchemaRef>,
+    pub message: Option<String>,
+}
+
 /// Appends the line of a record, with its line feed.
 pub fn write_json_line(out: &mut Vec<u8>, record: &ShownRecord<'_>) {
+    write_viewed_line(out, record, None);
+}
+
+/// `record` is the current one of `view`.
+pub(super) fn write_viewed_line(out: &mut Vec<u8>, record: &ShownRecord<'_>, view: Option<&RecordView>) {
     let ShownRecord { partition, offset, timestamp_ms, .. } = record;
     out.extend_from_slice(b"{\"topic\":");
     write_string(out, record.topic);
     _ = write!(out, ",\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp_ms}");
-    write_field(out, b",\"key", record.key);
-    write_field(out, b",\"value", record.value);
+    for (part, opening) in KeyOrValue::BOTH.into_iter().zip([&b",\"key"[..], b",\"value"]) {
+        match view.filter(|view| view.decodes[part as usize]) {
+            Some(view) => write_decoded(out, opening, view.bytes(record, part), &view.parts[part as usize].state),
+            None => write_field(out, opening, record.part(part)),
+        }
+    }
     out.extend_from_slice(b",\"headers\":[");
     for (place, header) in record.headers.iter().enumerate() {
         write_field(out, if place == 0 { b"{\"key" } else { b",{\"key" }, Some(&header.key));
@@ -49,17 +91,28 @@ pub fn write_json_line(out: &mut Vec<u8>, record: &ShownRecord<'_>) {
 /// string is its exact text, the headers may be an object, and the timestamp may be a time of RFC 3339. Topic and
 /// offset have no effect. The error names the field or the column.
 pub fn parse_json_line(line: &[u8]) -> Result<OutgoingRecord, String> {
+    parse_noted_line(line).map(|(record, _)| record)
+}
+
+pub(super) fn parse_noted_line(line: &[u8]) -> Result<(OutgoingRecord, [PartNote; 2]), String> {
     let line = str::from_utf8(line).map_err(|error| format!("invalid UTF-8 at byte {}", error.valid_up_to() + 1))?;
     if let Err(error) = serde_json::from_str::<IgnoredAny>(line) {
-        return Err(format!("expected one JSON object per line: {} at column {}", cause(&error), error.column()));
+        let advice = if error.is_eof() { ". Convert pretty-printed JSON with `jq -c`" } else { "" };
+        return Err(format!(
+            "expected one JSON object per line: {} at column {}{advice}",
+            cause(&error),
+            error.column()
+        ));
     }
-    let [_, partition, _, timestamp, key, key_base64, value, value_base64, headers] =
+    let [_, partition, _, timestamp, key, key_base64, value, value_base64, headers, of_schemas @ ..] =
         fields(line.trim_ascii(), RECORD_FIELDS)?;
+    let notes =
+        [note("key", [key, key_base64], &of_schemas[..3])?, note("value", [value, value_base64], &of_schemas[3..])?];
     let given = |json: &&str| *json != "null";
     let index = |json: &str| {
         json.parse().ok().filter(|index| *index >= 0).ok_or("\"partition\" must be a non-negative integer")
     };
-    Ok(OutgoingRecord {
+    let record = OutgoingRecord {
         partition: partition.filter(given).map(index).transpose()?,
         timestamp_ms: timestamp.filter(given).map(timestamp_of).transpose()?,
         key: bytes_of("key", key, key_base64)?.flatten(),
@@ -69,7 +122,68 @@ pub fn parse_json_line(line: &[u8]) -> Result<OutgoingRecord, String> {
             .filter(given)
             .map_or(Ok(Vec::new()), headers_of)
             .map_err(|why| format!("\"headers\": {why}"))?,
+    };
+    Ok((record, notes))
+}
+
+/// `of_schema` are the schema ID, the message type and the error.
+fn note(name: &str, [plain, encoded]: [Option<&str>; 2], of_schema: &[Option<&str>]) -> Result<PartNote, String> {
+    let given = |at: usize| of_schema[at].filter(|json| *json != "null");
+    let id = |json: &str| {
+        SchemaRef::parse(json.trim_matches('"'))
+            .ok_or_else(|| format!("\"{name}_schema_id\" must be a number or a GUID"))
+    };
+    Ok(PartNote {
+        is_string: plain.is_some_and(|json| json.starts_with('"')),
+        is_binary: encoded.is_some() || given(2).is_some(),
+        schema: given(0).map(id).transpose()?,
+        message: given(1).map(string).transpose().map_err(|why| format!("\"{name}_message\": {why}"))?,
     })
+}
+
+/// Data without a schema is nested too if it is a JSON object or array.
+fn write_decoded(out: &mut Vec<u8>, opening: &[u8], bytes: Option<&[u8]>, state: &PartState) {
+    let text = bytes.and_then(|bytes| str::from_utf8(bytes).ok());
+    let begin =
+        |out: &mut Vec<u8>, suffix: &[u8]| [opening, suffix, b"\":"].iter().for_each(|it| out.extend_from_slice(it));
+    match (state, text) {
+        (PartState::Decoded(schema, indexes), Some(json)) => {
+            begin(out, b"");
+            write_json(out, json);
+            begin(out, b"_schema_id");
+            _ = match schema.id {
+                SchemaRef::Id(id) => write!(out, "{id}"),
+                guid => write!(out, "\"{guid}\""),
+            };
+            if schema.schema_type == SchemaType::Protobuf {
+                begin(out, b"_message");
+                write_string(out, &schema.parsed.record_name(indexes).unwrap_or_default());
+            }
+        }
+        (PartState::Failed(why), _) => {
+            write_field(out, opening, bytes);
+            begin(out, b"_error");
+            write_string(out, why);
+        }
+        (_, Some(json)) if is_json(json) => {
+            begin(out, b"");
+            tokens(json).for_each(|token| write_json(out, token));
+        }
+        _ => write_field(out, opening, bytes),
+    }
+}
+
+/// Appends compact JSON, whose strings may still hold characters that command a terminal.
+fn write_json(out: &mut Vec<u8>, json: &str) {
+    if json.is_ascii() && !json.as_bytes().contains(&0x7f) {
+        return out.extend_from_slice(json.as_bytes());
+    }
+    for c in json.chars() {
+        match is_deceptive(c) {
+            true => _ = write!(out, "\\u{:04x}", u32::from(c)),
+            false => out.extend_from_slice(c.encode_utf8(&mut [0; 4]).as_bytes()),
+        }
+    }
 }
 
 /// `opening` ends within the name, which says how the bytes are written.
@@ -116,7 +230,11 @@ fn fields<'a, const N: usize>(json: &'a str, names: [&str; N]) -> Result<[Option
         let name = string(name)?;
         let Some(place) = names.iter().position(|known| *known == name) else {
             let name: String = name.chars().take(QUOTED_CHARS_MAX).collect();
-            return Err(format!("unknown field \"{}\"; expected one of {}", printable(&name), names.join(", ")));
+            return Err(format!(
+                "unknown field \"{}\"; expected one of {}",
+                printable(&name),
+                names[..N.min(LISTED_FIELDS)].join(", ")
+            ));
         };
         if found[place].replace(value).is_some() {
             return Err(format!("duplicate field \"{name}\""));

@@ -3,7 +3,7 @@
 use bytes::Bytes;
 
 use super::input_lines::LineRules;
-use super::json_line::parse_json_line;
+use super::json_line::{PartNote, parse_noted_line};
 use super::kafka_lines::KafkaLineReader;
 use super::record::OutgoingRecord;
 use ottla_base::ids::PartitionIndex;
@@ -39,7 +39,8 @@ pub enum LineMeaning {
 
 impl LineFormat {
     /// The record of a line. The error says what is wrong with it.
-    pub fn parse(&self, line: Bytes) -> Result<OutgoingRecord, String> {
+    pub(super) fn parse(&self, line: Bytes) -> Result<(OutgoingRecord, [PartNote; 2]), String> {
+        let mut notes = Default::default();
         let plain = |key, value| OutgoingRecord { key, value, ..OutgoingRecord::default() };
         let mut record = match &self.meaning {
             LineMeaning::Value(key) => plain(key.clone(), Some(self.trimmed(line))),
@@ -51,14 +52,15 @@ impl LineFormat {
             }
             LineMeaning::DeletedKey => plain(Some(self.trimmed(line)), None),
             LineMeaning::Json { keeps_partition } => {
-                let record = parse_json_line(&line)?;
+                let record;
+                (record, notes) = parse_noted_line(&line)?;
                 OutgoingRecord { partition: record.partition.filter(|_| *keeps_partition), ..record }
             }
             LineMeaning::Kafka(reader) => reader.parse(&String::from_utf8_lossy(&line))?,
         };
         record.partition = self.partition.or(record.partition);
         record.headers.extend_from_slice(&self.headers);
-        Ok(record)
+        Ok((record, notes))
     }
 
     /// Without the blanks that an editor leaves at the end of a text. In other data they may be any byte.
@@ -79,7 +81,7 @@ mod tests {
     fn parse(rules: LineRules, line: &'static [u8]) -> Result<(Option<Bytes>, Option<Bytes>), String> {
         let meaning = LineMeaning::KeyAndValue { separator: "\t".into(), empty_is_tombstone: true };
         let format = LineFormat { rules, meaning, partition: None, headers: Vec::new() };
-        format.parse(line.into()).map(|record| (record.key, record.value))
+        format.parse(line.into()).map(|(record, _)| (record.key, record.value))
     }
 
     #[test]

@@ -2,34 +2,51 @@
 //! console tools, and of the web console's pages of records.
 //!
 //! ```text
-//!  producing   input_lines ─> line_format, kafka_lines, json_line ─> producer
-//!  consuming   ranges, position ─> the client's reader or group consumer ─> printer ─> layout, json_line
+//!  producing   input_lines ─> line_format, kafka_lines, json_line ─> encoding, input_checks ─> producer
+//!  consuming   ranges, latest, lookup ─> the client's readers ─> printer ─> decoding, filter ─> layout, json_line
+//!  schemas     record_schemas loads them for encoding and decoding
 //! ```
 
 mod consuming;
+mod decoding;
+mod encoding;
+mod filter;
+mod input_checks;
 mod input_lines;
 mod json_line;
+pub mod json_text;
 mod kafka_lines;
+mod latest;
 mod layout;
 mod line_format;
+mod lookup;
+mod partitioner;
 mod position;
 mod printer;
 mod producer;
 mod producing;
 mod ranges;
 mod record;
+mod record_schemas;
 mod stop;
 
 pub use consuming::{ConsumeEnd, Consumption};
+pub use decoding::RecordView;
+pub use encoding::{PartSchema, RecordEncoder};
+pub use filter::{FilterTest, KeyOrValue, RecordCondition, json_pointer};
+pub use input_checks::InputChecks;
 pub use input_lines::{InputLines, LineRules};
 pub use json_line::{parse_json_line, write_json_line};
 pub use kafka_lines::{KafkaLineReader, kafka_layout};
 pub use layout::{LineLayout, PrintedColumn};
 pub use line_format::{LineFormat, LineMeaning};
+pub use lookup::{KeyForms, KeyLookup};
+pub use partitioner::Partitioner;
 pub use position::{LogPosition, parse_span_ms};
 pub use printer::{PrintFormat, RecordPrinter};
 pub use producer::{ProduceFailure, RefusalReport, TopicProducer, created_topic};
-pub use producing::produce_lines;
+pub use producing::{LineHandling, produce_lines};
 pub use ranges::{RangePlan, RangeStart};
 pub use record::{OutgoingRecord, ShownRecord};
+pub use record_schemas::{LoadedSchema, RecordSchemas, SchemaLoadFailure, id_in};
 pub use stop::StopRequest;

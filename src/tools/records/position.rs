@@ -30,7 +30,12 @@ impl LogPosition {
         let time = || match text.split_at_checked(1)? {
             ("-", span) => Some(now_ms.saturating_sub(parse_span_ms(span)?).max(0)),
             ("@", ms) => number(ms),
-            _ if text.contains(':') => parse_timestamp(&text.replacen(' ', "T", 1)),
+            _ if text.contains(':') => {
+                let (time, is_utc) = text.strip_suffix(" UTC").map_or((text, text.contains(' ')), |time| (time, true));
+                let time = time.replacen(' ', "T", 1);
+                // The console prints times in UTC, with a blank and without a zone.
+                parse_timestamp(&time).or_else(|| parse_timestamp(&format!("{time}Z")).filter(|_| is_utc))
+            }
             _ => parse_timestamp(&format!("{text}T00:00:00Z")),
         };
         found.or_else(|| time().map(LogPosition::Time)).ok_or_else(|| {
@@ -41,9 +46,11 @@ impl LogPosition {
     }
 }
 
-/// The milliseconds of `500ms`, `10s`, `5m`, `1h30m`, `2d` or `1w`.
-pub fn parse_span_ms(mut text: &str) -> Option<i64> {
-    let mut sum_ms = 0i64;
+/// The milliseconds of `500ms`, `10s`, `5m`, `1h30m`, `2d` or `1w`, and of `1,200 d 5 h` as Ottla prints it.
+pub fn parse_span_ms(text: &str) -> Option<i64> {
+    let is_grouped = |group: &str| group.bytes().take_while(u8::is_ascii_digit).count() == 3;
+    let ungrouped = text.split(',').skip(1).all(is_grouped).then(|| text.replace(',', ""))?;
+    let (mut text, mut sum_ms) = (ungrouped.trim(), 0i64);
     loop {
         let (count, rest) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
         let (unit, rest) = rest.split_at(rest.find(|c: char| c.is_ascii_digit()).unwrap_or(rest.len()));

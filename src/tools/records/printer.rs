@@ -3,9 +3,13 @@
 use std::io::{self, ErrorKind, Write};
 use std::ops::ControlFlow;
 
-use super::json_line::write_json_line;
+use super::decoding::{PartState, RecordView};
+use super::filter::KeyOrValue;
+use super::json_line::write_viewed_line;
 use super::layout::LineLayout;
 use super::record::ShownRecord;
+use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_schemas::JsonStyle;
 
 /// What a pipe holds.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -18,12 +22,19 @@ pub enum PrintFormat {
 
 /// An output with its buffer. Its calls block.
 pub struct RecordPrinter {
+    pub view: Option<RecordView>,
+    /// In a text, a schema ID follows its key or value after this.
+    pub id_separator: Option<String>,
+    /// The sorted positions of the only records to print, and how many of them have come.
+    pub(super) selection: Option<(Vec<(PartitionIndex, Offset)>, usize)>,
     format: PrintFormat,
     output: Box<dyn Write + Send>,
     buffer: Vec<u8>,
     /// Records in the buffer, and records that are written. Those that were passed over count too.
     buffered: u64,
     written: u64,
+    /// Those among them that were filtered out.
+    unmatched: u64,
     records_max: u64,
     on_undecodable: Option<fn(&str)>,
 }
@@ -40,7 +51,19 @@ impl RecordPrinter {
     /// A printer of at most `records_max` records.
     pub fn new(format: PrintFormat, output: Box<dyn Write + Send>, records_max: Option<u64>) -> RecordPrinter {
         let records_max = records_max.unwrap_or(u64::MAX);
-        RecordPrinter { format, output, buffer: Vec::new(), buffered: 0, written: 0, records_max, on_undecodable: None }
+        RecordPrinter {
+            view: None,
+            id_separator: None,
+            selection: None,
+            unmatched: 0,
+            format,
+            output,
+            buffer: Vec::new(),
+            buffered: 0,
+            written: 0,
+            records_max,
+            on_undecodable: None,
+        }
     }
 
     /// From now on, a record that a deserializer cannot read is reported and left out, and is no failure.
@@ -53,18 +76,19 @@ impl RecordPrinter {
     }
 
     pub(super) fn has_enough(&self) -> bool {
-        self.written + self.buffered >= self.records_max
+        (self.written + self.buffered).saturating_sub(self.unmatched) >= self.records_max
     }
 
     /// Nothing is known to be written before [`RecordPrinter::flush`].
     pub(super) fn print(&mut self, record: &ShownRecord<'_>) -> ControlFlow<PrintEnd> {
         let before = self.buffer.len();
-        match &self.format {
-            PrintFormat::Json => write_json_line(&mut self.buffer, record),
-            PrintFormat::Text(layout) => {
-                if let Err(why) = layout.write(&mut self.buffer, record) {
+        let place = |why: String| format!("{}-{}, offset {}: {why}", record.topic, record.partition, record.offset);
+        match self.accept(record) {
+            Err(why) => return ControlFlow::Break(PrintEnd::Failed(place(why))),
+            Ok(false) => self.unmatched += 1,
+            Ok(true) => {
+                if let Err(why) = self.write(record).map_err(place) {
                     self.buffer.truncate(before);
-                    let why = format!("{}-{}, offset {}: {why}", record.topic, record.partition, record.offset);
                     let Some(report) = self.on_undecodable else { return ControlFlow::Break(PrintEnd::Failed(why)) };
                     report(&why);
                 }
@@ -86,6 +110,41 @@ impl RecordPrinter {
             Err(error) => return ControlFlow::Break(PrintEnd::Failed(format!("cannot write the output: {error}"))),
         }
         ControlFlow::Continue(())
+    }
+
+    fn accept(&mut self, record: &ShownRecord<'_>) -> Result<bool, String> {
+        if let Some((positions, seen)) = &mut self.selection {
+            if positions.binary_search(&(record.partition, record.offset)).is_err() {
+                return Ok(false);
+            }
+            *seen += 1;
+        }
+        self.view.as_mut().map_or(Ok(true), |view| view.accept(record))
+    }
+
+    fn write(&mut self, record: &ShownRecord<'_>) -> Result<(), String> {
+        let PrintFormat::Text(layout) = &self.format else {
+            write_viewed_line(&mut self.buffer, record, self.view.as_ref());
+            return Ok(());
+        };
+        let Some(view) = &mut self.view else { return layout.write(&mut self.buffer, record) };
+        for part in
+            KeyOrValue::BOTH.into_iter().filter(|part| view.decodes[*part as usize] && record.part(*part).is_some())
+        {
+            // Confluent's tools fail on what they cannot deserialize.
+            let (viewed, is_strict) = (&mut view.parts[part as usize], view.style == JsonStyle::Exact);
+            match (&viewed.state, &self.id_separator) {
+                (PartState::Decoded(schema, _), Some(separator)) => viewed.json += &format!("{separator}{}", schema.id),
+                (PartState::Failed(why), _) if is_strict => return Err(why.clone()),
+                (PartState::Plain, _) if is_strict => {
+                    return Err(format!("Unknown magic byte! The {} has no schema ID", part.name()));
+                }
+                _ => {}
+            }
+        }
+        let [key, value] = KeyOrValue::BOTH
+            .map(|part| if view.decodes[part as usize] { view.bytes(record, part) } else { record.part(part) });
+        layout.write(&mut self.buffer, &ShownRecord { key, value, ..*record })
     }
 
     fn write_buffer(&mut self) -> io::Result<()> {

@@ -15,13 +15,14 @@ use kafka_protocol::messages::{MetadataRequest, MetadataResponse};
 use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
+use super::partitioner::Partitioner;
 use super::record::OutgoingRecord;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::{
     ClientError, ConfigResource, Destination, KafkaClient, ProducerNumbering, Refusal, RetryPolicy,
-    is_fault_of_records, is_retriable, partition_of, text,
+    is_fault_of_records, is_retriable, text,
 };
 use ottla_records::batch::rebuild;
 use ottla_records::{BatchBuilder, BatchError, BatchHeader, Codec, RecordChoice, visit_records};
@@ -47,6 +48,8 @@ pub struct TopicProducer {
     /// The partition of records without a key, and the bytes that it is still to get.
     sticky: (PartitionIndex, usize),
     is_round_robin: bool,
+    partitioner: Partitioner,
+    may_read: bool,
     batch_bytes_max: usize,
     /// The next round: for each partition the batch, and the line of each record.
     open: BTreeMap<PartitionIndex, (BatchBuilder, Vec<u64>)>,
@@ -109,6 +112,8 @@ impl TopicProducer {
             sticky: (client.env().random_below(partitions.len() as u64) as PartitionIndex, 0),
             partitions: (partitions, client.env().now()),
             is_round_robin: false,
+            partitioner: Partitioner::default(),
+            may_read: found.topic_authorized_operations & (1 << Operation::Read as i32) != 0,
             // Compression makes some batches a little larger.
             batch_bytes_max: limit_bytes - limit_bytes / 16,
             open: BTreeMap::new(),
@@ -130,6 +135,19 @@ impl TopicProducer {
     /// From now on, records go to the partitions in turn, whatever their keys, as with Kafka's `RoundRobinPartitioner`.
     pub fn place_round_robin(&mut self) {
         (self.is_round_robin, self.sticky) = (true, (self.partitions() - 1, 0));
+    }
+
+    pub fn place_keys_by(&mut self, partitioner: Partitioner) {
+        self.partitioner = partitioner;
+    }
+
+    pub(super) fn partitioner(&self) -> Partitioner {
+        self.partitioner
+    }
+
+    /// The client and the topic, if the client may read it. The broker would log a denied attempt.
+    pub(super) fn readable_topic(&self) -> Option<(&KafkaClient, &str)> {
+        self.may_read.then_some((&self.client, &self.topic))
     }
 
     /// The number of partitions of the topic.
@@ -199,7 +217,7 @@ impl TopicProducer {
     fn place(&mut self, record: &OutgoingRecord, bytes: usize) -> PartitionIndex {
         let count = self.partitions();
         let key = record.key.as_ref().filter(|_| !self.is_round_robin);
-        if let Some(partition) = record.partition.or_else(|| Some(partition_of(key?, count))) {
+        if let Some(partition) = record.partition.or_else(|| Some(self.partitioner.partition(key?, count))) {
             return partition;
         }
         if self.sticky.1 == 0 || self.is_round_robin {

@@ -7,6 +7,8 @@ use std::io::{self, ErrorKind, Read};
 
 use tokio::sync::mpsc;
 
+use super::encoding::RecordEncoder;
+use super::input_checks::InputChecks;
 use super::input_lines::InputLines;
 use super::line_format::{LineFormat, LineMeaning};
 use super::producer::{ProduceFailure, TopicProducer};
@@ -18,25 +20,32 @@ use ottla_base::phrases::counted;
 const PIECES_MAX: usize = 64;
 const PIECE_BYTES: usize = 64 << 10;
 
+/// What happens between a line and the producer.
+pub struct LineHandling {
+    pub format: LineFormat,
+    pub encoder: Option<RecordEncoder>,
+    pub checks: Option<InputChecks>,
+}
+
 /// Stores every line of `input`. The error names the first line that is not stored.
 pub async fn produce_lines(
     env: &Env,
     producer: &mut TopicProducer,
-    format: &LineFormat,
+    handling: LineHandling,
     input: Box<dyn Read + Send>,
     stop: &StopRequest,
 ) -> Result<(), String> {
     let (sender, pieces) = mpsc::channel(PIECES_MAX);
     env.thread("input", move || read_ahead(input, &sender))
         .map_err(|error| format!("cannot read the input: {error}"))?;
-    let pushed = push_lines(producer, format, pieces, stop).await;
+    let pushed = push_lines(producer, handling, pieces, stop).await;
     // A record that the broker refuses stands before a line that cannot be read.
     producer.flush().await.and(pushed).map_err(|failure| failure.sentence(producer.stored()))
 }
 
 async fn push_lines(
     producer: &mut TopicProducer,
-    format: &LineFormat,
+    LineHandling { format, mut encoder, mut checks }: LineHandling,
     mut pieces: mpsc::Receiver<io::Result<Vec<u8>>>,
     stop: &StopRequest,
 ) -> Result<(), ProduceFailure> {
@@ -53,13 +62,27 @@ async fn push_lines(
         };
         lines.feed(&piece);
         while let Some(line) = lines.next_line() {
-            let record = line.and_then(|line| format.parse(line)).map_err(|why| at(lines.number(), why))?;
+            let (mut record, notes) =
+                line.and_then(|line| format.parse(line)).map_err(|why| at(lines.number(), why))?;
+            match &mut encoder {
+                Some(encoder) => encoder.encode(&mut record, notes).await.map_err(|why| at(lines.number(), why))?,
+                None if notes.iter().any(|note| note.schema.is_some()) => {
+                    return Err(at(
+                        lines.number(),
+                        "the record was deserialized with a schema; add --encode to serialize it again".into(),
+                    ));
+                }
+                None => {}
+            }
             if let Some(partition) = record.partition.filter(|partition| *partition >= producer.partitions())
                 && matches!(format.meaning, LineMeaning::Json { .. })
             {
                 let has = counted(producer.partitions(), "partition");
                 let why = format!("partition {partition} does not exist: the topic has {has}");
                 return Err(at(lines.number(), format!("{why}; use --ignore-partitions to partition records by key")));
+            }
+            if let Some(checks) = &mut checks {
+                checks.check(lines.number(), &record, producer).await;
             }
             producer.push(lines.number(), &record).await?;
         }

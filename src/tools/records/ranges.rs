@@ -1,7 +1,7 @@
 //! From what a person asks for to the offsets of each partition.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, Range};
 
 use super::position::LogPosition;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
@@ -12,6 +12,7 @@ use ottla_client::{KafkaClient, PartitionName, ReadRange, ReaderNews, TopicInter
 const START: WallMillis = -2;
 const END: WallMillis = -1;
 
+pub(super) type StoredRanges = BTreeMap<PartitionName, Range<Offset>>;
 type RangeMarks = BTreeMap<PartitionName, Offset>;
 
 /// What a consumer without a group reads.
@@ -37,6 +38,29 @@ pub enum RangeStart {
 impl RangePlan {
     /// Looks the offsets up. The error names a partition that does not exist.
     pub(super) async fn reader(&self, client: &KafkaClient) -> Result<TopicReader, String> {
+        Ok(self.reader_of(client, &self.ranges(client).await?))
+    }
+
+    pub(super) fn reader_of(&self, client: &KafkaClient, ranges: &StoredRanges) -> TopicReader {
+        let ranges = ranges
+            .iter()
+            .map(|(name, range)| (name.clone(), ReadRange { next: range.start, end: self.until.map(|_| range.end) }));
+        let growth = (self.until.is_none() && self.partitions.is_empty()).then(|| self.topics.clone());
+        TopicReader::new(client, self.visible, ranges.collect(), growth)
+    }
+
+    /// The ranges of a plan with an end, from the start of each log at the earliest. None is empty.
+    pub(super) async fn stored_ranges(&self, client: &KafkaClient) -> Result<StoredRanges, String> {
+        let mut ranges = self.ranges(client).await?;
+        let floors = self.offsets_at(client, ranges.keys(), START).await?;
+        ranges.retain(|name, range| {
+            range.start = range.start.max(floors[name]);
+            !range.is_empty()
+        });
+        Ok(ranges)
+    }
+
+    async fn ranges(&self, client: &KafkaClient) -> Result<StoredRanges, String> {
         let names = self.partition_names(client).await?;
         // First, so that no range which was empty when the command began has a record.
         let ends = match (self.from, self.until) {
@@ -48,12 +72,7 @@ impl RangePlan {
             RangeStart::At(position) => self.locate(client, position, &ends).await?,
             RangeStart::Last(count) => self.count_back(client, count, &ends).await?,
         };
-        let ranges = ends.into_iter().map(|(name, end)| {
-            let range = ReadRange { next: starts[&name], end: self.until.map(|_| end) };
-            (name, range)
-        });
-        let growth = (self.until.is_none() && self.partitions.is_empty()).then(|| self.topics.clone());
-        Ok(TopicReader::new(client, self.visible, ranges.collect(), growth))
+        Ok(ends.iter().map(|(name, end)| (name.clone(), starts[name]..*end)).collect())
     }
 
     async fn partition_names(&self, client: &KafkaClient) -> Result<Vec<PartitionName>, String> {

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use super::filter::KeyOrValue;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::ConsumedRecord;
 use ottla_records::{BatchHeader, Header, Record};
@@ -34,6 +35,10 @@ pub struct ShownRecord<'a> {
 }
 
 impl<'a> ShownRecord<'a> {
+    pub(super) fn part(&self, part: KeyOrValue) -> Option<&'a [u8]> {
+        if part == KeyOrValue::Key { self.key } else { self.value }
+    }
+
     /// A record of a batch.
     pub fn new(topic: &'a str, partition: PartitionIndex, batch: &BatchHeader, record: &'a Record) -> ShownRecord<'a> {
         ShownRecord {

@@ -58,7 +58,9 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
             (options(&visit))
         }
     };
-    page.summary(html! { "This is a dry run. No records have been sent." }).body(body).show()
+    page.summary(html! { "The counts come from a dry run. Records are sent only when you start the redrive." })
+        .body(body)
+        .show()
 }
 
 pub(super) async fn send(visit: Visit) -> PageOutcome {

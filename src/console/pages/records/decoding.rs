@@ -9,10 +9,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use super::filter::KeyOrValue;
 use crate::kit::{Link, Visit};
 use ottla_records::Record;
 use ottla_registry::{FoundSchema, Framed, RegistrySnapshot, SchemaRef, SchemaWorker};
+use ottla_schemas::{JsonStyle, SchemaType};
+use ottla_tools::records::KeyOrValue;
 use ottla_web::WebError;
 
 /// Records are shown without their schemas rather than late.
@@ -34,6 +35,8 @@ pub(super) struct DecodedPart {
     /// JSON if there is a `schema`, else the bytes as they are stored.
     pub bytes: Bytes,
     pub schema: Option<Arc<FoundSchema>>,
+    /// The full name of its Protobuf message type.
+    pub message: Option<String>,
     /// Why the schema that it names was of no use.
     pub failure: Option<String>,
 }
@@ -70,24 +73,37 @@ impl PartDecoder {
 
     /// `None` for null.
     pub(super) fn decode(&self, record: &Record, part: KeyOrValue, worker: &mut SchemaWorker) -> Option<DecodedPart> {
+        self.decode_as(JsonStyle::Readable, record, part, worker)
+    }
+
+    pub(super) fn decode_as(
+        &self,
+        style: JsonStyle,
+        record: &Record,
+        part: KeyOrValue,
+        worker: &mut SchemaWorker,
+    ) -> Option<DecodedPart> {
         let stored = stored_part(record, part)?;
-        let plain = |failure| Some(DecodedPart { bytes: stored.clone(), schema: None, failure });
+        let plain = |failure| Some(DecodedPart { bytes: stored.clone(), schema: None, message: None, failure });
         let header = record.headers.iter().rfind(|header| header.key == Framed::HEADERS[part as usize]);
         let header = header.and_then(|header| header.value.as_deref());
         if header.is_none() && !matches!(stored.first(), Some(0 | 1)) {
             return plain(None);
         }
         let Ok(framed) = Framed::parse(stored, header) else { return plain(None) };
-        // A number of 64 bits, or random bytes, may begin as an id does.
-        let is_meant = header.is_some() || matches!(framed.schema, SchemaRef::Id(1..)) && stored.len() != 8;
+        let is_meant = framed.is_deliberate();
         let schema = match &self.schemas {
             Ok(Some(schemas)) => self.find(schemas, part, framed.schema),
             Ok(None) => return plain(None),
             Err(why) => return plain(is_meant.then(|| why.clone())),
         };
         let mut json = String::new();
-        match schema.map(|schema| (worker.decode(&schema, &framed, &mut json), schema)) {
-            Ok((Ok(()), schema)) => Some(DecodedPart { bytes: json.into(), schema: Some(schema), failure: None }),
+        match schema.map(|schema| (worker.decode_as(style, &schema, &framed, &mut json), schema)) {
+            Ok((Ok(indexes), schema)) => {
+                let parsed = (schema.schema_type == SchemaType::Protobuf).then(|| worker.parsed(&schema).ok());
+                let message = parsed.flatten().and_then(|parsed| parsed.record_name(&indexes));
+                Some(DecodedPart { bytes: json.into(), schema: Some(schema), message, failure: None })
+            }
             Ok((Err(why), schema)) => {
                 plain(Some(format!("the data does not match schema {}: {:.500}", schema.id, why.0)))
             }
@@ -100,7 +116,7 @@ impl PartDecoder {
         if known.len() >= KNOWN_MAX {
             known.clear();
         }
-        let look_up = || schemas.schema(named, &format!("{}-{}", self.topic, part.name())).map(Arc::new);
+        let look_up = || schemas.schema(named, &part.subject(&self.topic)).map(Arc::new);
         known.entry((part, named)).or_insert_with(look_up).clone()
     }
 }

@@ -10,7 +10,6 @@ use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
 use super::decoding::stored_part;
-use super::filter::KeyOrValue;
 use super::merge::OffsetRanges;
 use super::record::{requested_record, too_large};
 use super::scan::{RecordScan, RecordSieve, ScanLimits, filter_of};
@@ -18,6 +17,7 @@ use super::selection::{RecordSelection, partition_count};
 use super::window::{ScanOrder, ScannedRecord};
 use crate::kit::{PageAnswer, PageFailure, PageOutcome, Visit};
 use ottla_registry::SchemaWorker;
+use ottla_tools::records::KeyOrValue;
 use ottla_tools::records::{ShownRecord, write_json_line};
 
 const CHUNK: ScanLimits = ScanLimits { rows: 10_000, bytes: 1, time: Duration::ZERO };

@@ -2,18 +2,16 @@
 //!
 //! Invariants: a test takes time in proportion to the bytes that it looks at. Numbers are compared digit by digit.
 
-use std::cmp::Ordering;
-
 use bytes::Bytes;
-use regex::bytes::{Regex, RegexBuilder};
+use regex::bytes::Regex;
 
-use super::json_text::{any_at, unquoted};
 use ottla_records::Header;
+use ottla_schemas::JsonStyle;
+use ottla_tools::records::json_text::any_at;
+use ottla_tools::records::{FilterTest, KeyOrValue, json_pointer};
 use ottla_tools::redrive::LetterOrigin;
 
 const TEXT_BYTES_MAX: usize = 1024;
-const POINTER_DEPTH_MAX: usize = 32;
-const COMPILED_BYTES_MAX: usize = 512 << 10;
 
 /// The values of the parameters `in` and `match`, with their labels.
 pub(super) const PLACES: [(&str, &str); 5] =
@@ -27,13 +25,6 @@ pub(super) const TESTS: [(&str, &str); 7] = [
     ("gt", "is greater than"),
     ("ge", "is at least"),
 ];
-
-/// The two parts of a record that may have a schema.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub(super) enum KeyOrValue {
-    Key,
-    Value,
-}
 
 /// All of it must hold.
 #[derive(Clone, Debug)]
@@ -53,34 +44,6 @@ enum FilterPlace {
     Field(Vec<String>),
 }
 
-#[derive(Clone, Debug)]
-enum FilterTest {
-    Finds(Regex),
-    Equals(String),
-    /// Of numbers if the text is one, else of bytes. It holds for either of the two results.
-    Compares(String, [Ordering; 2]),
-}
-
-/// A decimal number of any length: 0.`digits` × 10^`exponent`, where no digit at either end is 0.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct ExactNumber {
-    sign: i8,
-    exponent: i64,
-    digits: Vec<u8>,
-}
-
-impl KeyOrValue {
-    pub(super) const BOTH: [KeyOrValue; 2] = [KeyOrValue::Key, KeyOrValue::Value];
-
-    pub(super) fn name(self) -> &'static str {
-        ["key", "value"][self as usize]
-    }
-
-    pub(super) fn label(self) -> &'static str {
-        ["Key", "Value"][self as usize]
-    }
-}
-
 impl RecordFilter {
     /// The filter of the parameters `q`, `in`, `name`, `match` and `cause`; `None` if they ask for nothing.
     pub(super) fn parse<'a>(given: impl Fn(&str) -> &'a str) -> Result<Option<RecordFilter>, String> {
@@ -91,15 +54,23 @@ impl RecordFilter {
         let cause = (!cause.is_empty()).then(|| u64::from_str_radix(cause, 16));
         let cause = cause.transpose().map_err(|_| "The URL has an invalid 'cause' parameter")?;
         let is_asked = !text.is_empty() || matches!(given("in"), "header" | "json") && !name.is_empty();
+        if is_asked && TESTS.iter().all(|(test, _)| *test != given("match")) {
+            return Err("Operator: select an option from the list".into());
+        }
+        let test = || FilterTest::parse(given("match"), text).map_err(|why| format!("Search: {why}"));
         let condition = match is_asked {
-            true => Some((FilterPlace::parse(given("in"), name)?, FilterTest::parse(given("match"), text)?)),
+            true => Some((FilterPlace::parse(given("in"), name)?, test()?)),
             false => None,
         };
         Ok((is_asked || cause.is_some()).then_some(RecordFilter { condition, cause }))
     }
 
     /// `part` gives a key or a value, decoded if it has a schema; `None` for null.
-    pub(super) fn picks(&self, headers: &[Header], mut part: impl FnMut(KeyOrValue) -> Option<Bytes>) -> bool {
+    pub(super) fn picks(
+        &self,
+        headers: &[Header],
+        mut part: impl FnMut(KeyOrValue, JsonStyle) -> Option<Bytes>,
+    ) -> bool {
         if self.cause.is_some_and(|id| LetterOrigin::read(headers).cause().id() != id) {
             return false;
         }
@@ -110,15 +81,24 @@ impl RecordFilter {
         };
         match place {
             FilterPlace::Anywhere => {
-                KeyOrValue::BOTH.into_iter().any(|which| part(which).is_some_and(|bytes| test.holds(&bytes)))
+                KeyOrValue::BOTH
+                    .into_iter()
+                    .any(|which| part(which, JsonStyle::Readable).is_some_and(|bytes| test.holds(&bytes)))
                     || in_headers("")
                     || headers.iter().any(|header| test.holds(&header.key))
             }
-            FilterPlace::Part(which) => part(*which).is_some_and(|bytes| test.holds(&bytes)),
+            FilterPlace::Part(which) => part(*which, JsonStyle::Readable).is_some_and(|bytes| test.holds(&bytes)),
             FilterPlace::Header(name) => in_headers(name),
-            FilterPlace::Field(path) => part(KeyOrValue::Value).is_some_and(|bytes| {
-                str::from_utf8(&bytes).is_ok_and(|text| any_at(text, path, &|value| test.holds_for_json(value)))
-            }),
+            FilterPlace::Field(path) => {
+                let has = |value: Option<Bytes>, is_hit: &dyn Fn(&str) -> bool| {
+                    value.is_some_and(|bytes| str::from_utf8(&bytes).is_ok_and(|text| any_at(text, path, is_hit)))
+                };
+                let (readable, is_hit) =
+                    (part(KeyOrValue::Value, JsonStyle::Readable), |value: &str| test.holds_for_json(value));
+                // A pointer may also follow Confluent's JSON, as /email/string and /customer/firstName do.
+                has(readable.clone(), &is_hit)
+                    || !has(readable, &|_| true) && has(part(KeyOrValue::Value, JsonStyle::Exact), &is_hit)
+            }
         }
     }
 
@@ -147,82 +127,11 @@ impl FilterPlace {
             "key" => Ok(FilterPlace::Part(KeyOrValue::Key)),
             "value" => Ok(FilterPlace::Part(KeyOrValue::Value)),
             "header" => Ok(FilterPlace::Header(name.to_owned())),
-            "json" => {
-                let path = name.strip_prefix('/').filter(|path| path.split('/').count() <= POINTER_DEPTH_MAX);
-                let path = path.ok_or("Name: expected a JSON pointer, such as /customer/id or /items/0")?;
-                Ok(FilterPlace::Field(path.split('/').map(|key| key.replace("~1", "/").replace("~0", "~")).collect()))
-            }
+            "json" => json_pointer(name)
+                .map(FilterPlace::Field)
+                .ok_or_else(|| "Name: expected a JSON pointer, such as /customer/id or /items/0".into()),
             _ => Err("Search in: select an option from the list".into()),
         }
-    }
-}
-
-impl FilterTest {
-    fn parse(test: &str, text: &str) -> Result<FilterTest, String> {
-        use Ordering::{Equal, Greater, Less};
-        let finds = |pattern: &str, ignores_case| {
-            let mut builder = RegexBuilder::new(pattern);
-            match builder.case_insensitive(ignores_case).size_limit(COMPILED_BYTES_MAX).nest_limit(32).build() {
-                Ok(compiled) => Ok(FilterTest::Finds(compiled)),
-                Err(regex::Error::Syntax(why)) => {
-                    let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
-                    Err(format!("Search: invalid regular expression: {why}"))
-                }
-                Err(_) => Err("Search: the regex is too large. Use fewer repetitions, or [0-9] instead of \\d".into()),
-            }
-        };
-        let compares = |results| Ok(FilterTest::Compares(text.to_owned(), results));
-        match test {
-            "" => finds(&regex::escape(text), true),
-            "regex" => finds(text, false),
-            "equals" => Ok(FilterTest::Equals(text.to_owned())),
-            "lt" => compares([Less, Less]),
-            "le" => compares([Less, Equal]),
-            "gt" => compares([Greater, Greater]),
-            "ge" => compares([Greater, Equal]),
-            _ => Err("Operator: select an option from the list".into()),
-        }
-    }
-
-    fn holds(&self, bytes: &[u8]) -> bool {
-        match self {
-            FilterTest::Finds(pattern) => pattern.is_match(bytes),
-            FilterTest::Equals(text) => bytes == text.as_bytes(),
-            FilterTest::Compares(text, results) => match ExactNumber::parse(text.as_bytes()) {
-                Some(bound) => ExactNumber::parse(bytes).is_some_and(|it| results.contains(&it.compare(&bound))),
-                None => results.contains(&bytes.cmp(text.as_bytes())),
-            },
-        }
-    }
-
-    /// In JSON, 1.0 equals 1.
-    fn holds_for_json(&self, value: &str) -> bool {
-        if let (FilterTest::Equals(text), Some(number)) = (self, ExactNumber::parse(value.as_bytes())) {
-            return ExactNumber::parse(text.as_bytes()) == Some(number);
-        }
-        self.holds(unquoted(value).as_bytes())
-    }
-}
-
-impl ExactNumber {
-    fn parse(text: &[u8]) -> Option<ExactNumber> {
-        let text = str::from_utf8(text).ok()?;
-        let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
-        let (mantissa, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let (all, power) = (whole.bytes().chain(fraction.bytes()), i64::from(power.parse::<i32>().ok()?));
-        if whole.len() + fraction.len() == 0 || !all.clone().all(|digit| digit.is_ascii_digit()) {
-            return None;
-        }
-        let mut digits: Vec<u8> = all.skip_while(|digit| *digit == b'0').collect();
-        let exponent = digits.len() as i64 - fraction.len() as i64 + power;
-        digits.truncate(digits.iter().rposition(|digit| *digit != b'0').map_or(0, |last| last + 1));
-        let (sign, exponent) = if digits.is_empty() { (0, 0) } else { (sign, exponent) };
-        Some(ExactNumber { sign, exponent, digits })
-    }
-
-    fn compare(&self, other: &ExactNumber) -> Ordering {
-        if self.sign < 0 && other.sign < 0 { other.cmp(self) } else { self.cmp(other) }
     }
 }
 
@@ -240,7 +149,7 @@ mod tests {
 
     fn picks(filter: &RecordFilter, value: &str) -> bool {
         let headers = [Header { key: "trace".into(), value: Some("17".into()) }];
-        filter.picks(&headers, |part| Some(if part == KeyOrValue::Key { "k.1" } else { value }.to_owned().into()))
+        filter.picks(&headers, |part, _| Some(if part == KeyOrValue::Key { "k.1" } else { value }.to_owned().into()))
     }
 
     #[test]

@@ -13,8 +13,8 @@
 mod browse;
 mod decoding;
 mod download;
+mod draft;
 mod filter;
-mod json_text;
 mod live;
 mod merge;
 mod produce;
@@ -28,7 +28,7 @@ mod window;
 
 use super::PageRoutes;
 pub(super) use decoding::{subject_link, type_name};
-pub(super) use json_text::indented;
+pub(super) use ottla_tools::records::json_text::indented;
 pub(super) use selection::partition_count;
 pub(super) use values::printable_lines;
 

@@ -1,45 +1,35 @@
-//! The form that produces one record, as text or encoded by the latest schema of a subject.
+//! The form that produces one record, as text or serialized with the schema of a subject.
 //!
 //! Invariant: a browser ends the lines of a text area with CRLF, and a record gets LF.
+
+use std::collections::{BTreeMap, VecDeque};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use maud::{Markup, html};
 
-use super::filter::KeyOrValue;
-use super::record::requested_record;
+use super::draft::{DraftPart, RecordDraft};
 use super::selection::{MERGED_MAX, partition_count, record_link, records_link};
-use super::values::as_text;
 use super::window::HEADERS_MAX;
-use crate::kit::forms::field;
+use crate::kit::forms::{field, hidden};
+use crate::kit::parts::name;
 use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_base::phrases::is_deceptive;
 use ottla_records::{Codec, Header};
-use ottla_registry::{Framed, WantedSchema};
+use ottla_registry::{Framed, SchemaRef, WantedSchema};
+use ottla_schemas::SchemaError;
 use ottla_schemas::json::Json;
-use ottla_tools::records::{OutgoingRecord, TopicProducer};
+use ottla_tools::records::{KeyOrValue, OutgoingRecord, TopicProducer};
 use ottla_web::{Operation, ResourceType, json_tree_cost};
 
 const SUBJECTS_OFFERED_MAX: usize = 500;
-const COPIED_BYTES_MAX: usize = 1 << 20;
-
-/// What the form begins with.
-#[derive(Default)]
-struct RecordDraft {
-    /// Key and value, each with its subject.
-    parts: [(String, String); 2],
-    headers: String,
-}
+const EXAMPLES_OFFERED_MAX: usize = 12;
 
 pub(super) async fn ask(visit: Visit) -> PageOutcome {
-    let topic = &*visit.parameters[0];
-    let count = partition_count(&visit.client(), topic).await?;
+    let count = partition_count(&visit.client(), &visit.parameters[0]).await?;
     demand_write(&visit)?;
-    let draft = match visit.text("copy").split_once('.') {
-        Some((partition, offset)) => Some(copy(&visit, partition, offset).await?),
-        None => None,
-    };
-    form(&visit, count, draft).await.show()
+    let copy = RecordDraft::of_copy(&visit).await?;
+    form(&visit, count, copy).await.show()
 }
 
 pub(super) async fn send(visit: Visit) -> PageOutcome {
@@ -47,7 +37,8 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
     let count = partition_count(&visit.client(), topic).await?;
     demand_write(&visit)?;
     let may_read = visit.caller.may_see(Operation::Read, ResourceType::Topic, topic);
-    match Box::pin(store(&visit)).await {
+    let copy = RecordDraft::of_copy(&visit).await?;
+    match Box::pin(store(&visit, copy.as_ref().unwrap_or(&RecordDraft::default()))).await {
         Ok(Some((partition, offset @ 0..))) => {
             let client = visit.client();
             let is_visible = may_read && client.ends(topic, partition).await.is_ok_and(|(_, end)| offset < end);
@@ -55,7 +46,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
             PageAnswer::done(to, format!("Record produced to partition {partition} at offset {offset}"))
         }
         Ok(_) => PageAnswer::done(visit.here(), "Record produced"),
-        Err(failure) => form(&visit, count, None).await.failed(&failure).show(),
+        Err(failure) => form(&visit, count, copy).await.failed(&failure).show(),
     }
 }
 
@@ -71,18 +62,31 @@ fn demand_write(visit: &Visit) -> Result<(), PageFailure> {
     }
 }
 
-async fn store(visit: &Visit) -> Result<Option<(PartitionIndex, Offset)>, PageFailure> {
+async fn store(visit: &Visit, copy: &RecordDraft) -> Result<Option<(PartitionIndex, Offset)>, PageFailure> {
     let is_tombstone = visit.flag("tombstone");
     if is_tombstone && !typed(visit, "value").is_empty() {
         return Err(PageFailure::invalid("Value: must be empty for a tombstone. Clear the value or uncheck Tombstone"));
     }
-    let record = OutgoingRecord {
+    let mut record = OutgoingRecord {
         partition: visit.number("partition", "Partition")?,
-        timestamp_ms: None,
-        key: if typed(visit, "key").is_empty() { None } else { Some(encoded(visit, KeyOrValue::Key).await?) },
-        value: if is_tombstone { None } else { Some(encoded(visit, KeyOrValue::Value).await?) },
-        headers: parse_headers(&typed(visit, "headers")).map_err(PageFailure::invalid)?,
+        headers: parse_headers(&typed(visit, "headers"), copy).map_err(PageFailure::invalid)?,
+        ..OutgoingRecord::default()
     };
+    for (part, original) in KeyOrValue::BOTH.into_iter().zip(&copy.parts) {
+        let is_null = if part == KeyOrValue::Key { typed(visit, "key").is_empty() } else { is_tombstone };
+        let data = match &original.stored {
+            Some(stored) if is_unedited(visit, part, original) && !(is_null && part == KeyOrValue::Value) => {
+                Some(stored.clone())
+            }
+            _ => {
+                record
+                    .headers
+                    .retain(|header| original.schema.is_none() || header.key != Framed::HEADERS[part as usize]);
+                if is_null { None } else { Some(encoded(visit, part, original).await?) }
+            }
+        };
+        *(if part == KeyOrValue::Key { &mut record.key } else { &mut record.value }) = data;
+    }
     let opened = TopicProducer::open(&visit.client(), &visit.parameters[0], Codec::None).await;
     let mut producer = opened.map_err(PageFailure::invalid)?;
     let sent = match producer.push(1, &record).await {
@@ -99,103 +103,123 @@ fn typed(visit: &Visit, name: &str) -> String {
     visit.exact(name).unwrap_or_default().replace("\r\n", "\n")
 }
 
-async fn encoded(visit: &Visit, part: KeyOrValue) -> Result<Bytes, PageFailure> {
-    let (text, subject) = (typed(visit, part.name()), visit.exact(&format!("{}-subject", part.name())));
-    let Some(subject) = subject.filter(|subject| !subject.is_empty()) else { return Ok(text.into()) };
-    let (registry, named) = (visit.registry(), format!("{}: cannot serialize with schema {subject}", part.label()));
-    let schema = registry.find(&visit.caller, WantedSchema::Version { subject, version: None }).await?;
-    let _room = visit.caller.memory().reserve(json_tree_cost(text.as_bytes())).await?;
-    let encoded = registry.work(move |worker| worker.encode(&schema, &Json::parse(&text)?)).await;
-    encoded.map(Bytes::from).map_err(|why| PageFailure::invalid(format!("{named}: {:.1000}", why.0)))
+/// The subject and the Protobuf message type that are selected for a part.
+fn selected(visit: &Visit, part: KeyOrValue) -> [&str; 2] {
+    ["subject", "message"].map(|what| visit.exact(&format!("{}-{what}", part.name())).unwrap_or_default())
 }
 
-/// Lines such as `name: value`.
-fn parse_headers(text: &str) -> Result<Vec<Header>, String> {
+fn is_unedited(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> bool {
+    let [subject, message] = selected(visit, part);
+    typed(visit, part.name()) == original.text
+        && subject == original.subject()
+        && (message.is_empty() || message == original.message)
+}
+
+/// A copy keeps its schema version. Any other record gets the latest one.
+async fn encoded(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> Result<Bytes, PageFailure> {
+    let (text, [subject, message]) = (typed(visit, part.name()), selected(visit, part));
+    if subject.is_empty() {
+        return Ok(text.into());
+    }
+    let (registry, named) = (visit.registry(), format!("{}: cannot serialize with schema {subject}", part.label()));
+    let schema = match original.schema.clone().filter(|schema| schema.subject == subject) {
+        Some(schema) => schema,
+        None => Arc::new(registry.find(&visit.caller, WantedSchema::Version { subject, version: None }).await?),
+    };
+    let (message, _room) = (message.to_owned(), visit.caller.memory().reserve(json_tree_cost(text.as_bytes())).await?);
+    let encoded = registry.work(move |worker| {
+        let parsed = worker.parsed(&schema)?;
+        let indexes = match parsed.message_types().len() {
+            ..=1 => Vec::new(),
+            _ if message.is_empty() => return Err(SchemaError("it has several message types; select one".into())),
+            _ => parsed.message_named(&message)?,
+        };
+        let mut bytes = SchemaRef::Id(schema.id).prefix(schema.schema_type, &indexes);
+        let mut encode = |value: Json| worker.encode_readable(&schema, (&value, &indexes), &mut bytes);
+        match Json::parse(&text).and_then(&mut encode) {
+            // A string needs no quotes.
+            Err(why) if !text.trim_start().starts_with(['{', '[']) => encode(Json::String(text)).map_err(|_| why),
+            outcome => outcome,
+        }?;
+        Ok(bytes)
+    });
+    encoded.await.map(Bytes::from).map_err(|why| PageFailure::invalid(format!("{named}: {:.1000}", why.0)))
+}
+
+/// Lines such as `name: value`. A line of the `copy` that was not edited stands for its stored header.
+fn parse_headers(text: &str, copy: &RecordDraft) -> Result<Vec<Header>, String> {
+    if text == copy.header_lines() {
+        return Ok(copy.headers.iter().map(|(header, _)| header.clone()).collect());
+    }
     if text.lines().nth(HEADERS_MAX).is_some() {
         return Err(format!("Headers: cannot have more than {HEADERS_MAX} lines"));
     }
+    let mut stored = BTreeMap::<_, VecDeque<_>>::new();
+    copy.headers.iter().for_each(|(header, line)| stored.entry(line.as_deref()).or_default().push_back(header.clone()));
+    let of_schemas = stored.remove(&None).unwrap_or_default();
     let lines = (1..).zip(text.lines()).filter(|(_, line)| !line.trim().is_empty());
     let headers = lines.map(|(number, line)| {
+        if let Some(header) = stored.get_mut(&Some(line)).and_then(VecDeque::pop_front) {
+            return Ok(header);
+        }
         let pair = line.split_once(':').filter(|(name, _)| !name.trim().is_empty());
         let (name, value) = pair.ok_or_else(|| format!("Headers, line {number}: expected 'name: value'"))?;
         Ok(Header { key: name.trim().to_owned().into(), value: Some(value.trim().to_owned().into()) })
     });
-    headers.collect()
+    headers.chain(of_schemas.into_iter().map(Ok)).collect()
 }
 
-/// A stored record as the form would send it. It fails rather than change a byte that was not decoded.
-async fn copy(visit: &Visit, partition: &str, offset: &str) -> Result<RecordDraft, PageFailure> {
-    let _turn = visit.turn_for_records().await;
-    let (_, mut content, sieve) = requested_record(visit, partition, offset).await?;
-    let registry = visit.registry();
-    let draft = registry.work(move |worker| {
-        let fit = |bytes: &[u8]| {
-            let is_kept = |text: &&str| !text.contains(|c| is_deceptive(c) && c != '\n' && c != '\t');
-            as_text(bytes).filter(|text| text.len() <= COPIED_BYTES_MAX).filter(is_kept).map(str::to_owned)
-        };
-        let mut draft = RecordDraft::default();
-        for part in KeyOrValue::BOTH {
-            let Some(decoded) = sieve.decoder.decode(&content, part, worker) else { continue };
-            let subject = decoded.schema.map(|schema| schema.subject.clone()).unwrap_or_default();
-            content.headers.retain(|header| subject.is_empty() || header.key != Framed::HEADERS[part as usize]);
-            draft.parts[part as usize] = (fit(&decoded.bytes)?, subject);
-        }
-        for header in &content.headers {
-            draft.headers += &format!("{}: {}\n", fit(&header.key)?, fit(header.value.as_deref()?)?);
-        }
-        (content.value.is_some() && parse_headers(&draft.headers).ok()? == content.headers).then_some(draft)
+async fn form(visit: &Visit, count: usize, copy: Option<RecordDraft>) -> ConsolePage {
+    let (topic, mut subjects, is_copy) = (&*visit.parameters[0], subjects(visit).await, copy.is_some());
+    let draft = match copy {
+        Some(copy) => copy,
+        None => RecordDraft::of_examples(visit, &subjects).await,
+    };
+    // The subject of an old record may have been deleted.
+    subjects.extend(draft.parts.iter().map(DraftPart::subject).filter(|own| !own.is_empty()).map(str::to_owned));
+    subjects.sort_by_cached_key(|it| {
+        (draft.parts.iter().all(|part| part.subject() != it), !it.starts_with(topic), it.clone())
     });
-    draft.await.ok_or_else(|| {
-        let why = "This record has binary data or nulls that the form cannot show. Download the record, then send it \
-            with ottla produce --json";
-        PageFailure::invalid(why)
-    })
-}
-
-async fn form(visit: &Visit, count: usize, draft: Option<RecordDraft>) -> ConsolePage {
-    let (topic, mut subjects) = (&*visit.parameters[0], subjects(visit).await);
-    let draft = draft.unwrap_or_else(|| {
-        let usual = |part: KeyOrValue| subjects.iter().find(|it| **it == format!("{topic}-{}", part.name())).cloned();
-        let parts = KeyOrValue::BOTH.map(|part| (String::new(), usual(part).unwrap_or_default()));
-        RecordDraft { parts, headers: String::new() }
-    });
-    subjects.sort_by_key(|subject| (draft.parts.iter().all(|(_, own)| own != subject), !subject.starts_with(topic)));
+    subjects.dedup();
     subjects.truncate(SUBJECTS_OFFERED_MAX);
-    let [(key, key_subject), (value, value_subject)] = &draft.parts;
-    let schema = |name, label, initial| -> Markup {
-        let options = [("", "None (plain text)")].into_iter().chain(subjects.iter().map(|it| (&**it, &**it)));
-        html! { @if !subjects.is_empty() { (field(visit, name, label).initial(initial).select(options)) } }
-    };
+    let [key, value] = &draft.parts;
+    let (key_messages, value_messages) = (key.messages(visit).await, value.messages(visit).await);
     let partitions = (0..count).map(|partition| (partition.to_string(), partition.to_string()));
-    let partition = field(visit, "partition", "Partition");
-    let value_hint = if subjects.is_empty() {
-        ""
-    } else {
-        "If you select a schema, enter JSON. It is serialized with the latest schema version."
+    let partition = field(visit, "partition", "Partition").initial(&draft.partition);
+    let value_hint = match (is_copy, subjects.is_empty()) {
+        (true, _) => "Whatever you do not edit is copied byte for byte.",
+        (false, true) => "",
+        (false, false) => "If you select a schema, enter JSON. It is serialized with the latest schema version.",
     };
+    let (key_placeholder, value_placeholder) =
+        (key.placeholder().unwrap_or("null".into()), value.placeholder().unwrap_or_default());
+    let tombstone = field(visit, "tombstone", "Tombstone").initial(if draft.is_tombstone { "true" } else { "" });
     let body = html! {
         section.card { form.padded.stack method="post" action=(records_link(visit, topic, &["new"])) {
+            @if is_copy { (hidden("copy", visit.text("copy"))) }
             div.row {
-                @let key_field = field(visit, "key", "Key").initial(key).placeholder("null");
-                @if key.contains('\n') || typed(visit, "key").contains('\n') {
+                @let key_field = field(visit, "key", "Key").initial(&key.text).placeholder(&key_placeholder);
+                @if key.text.contains('\n') || typed(visit, "key").contains('\n') {
                     (key_field.area(3))
                 } @else {
                     (key_field.text())
                 }
-                (schema("key-subject", "Key schema", key_subject))
+                (schema_fields(visit, KeyOrValue::Key, key, &subjects, &key_messages))
             }
-            (field(visit, "value", "Value").initial(value).hint(value_hint).area(10))
+            @let value_field = field(visit, "value", "Value").initial(&value.text).hint(value_hint);
+            (value_field.placeholder(&value_placeholder).area(value.text.lines().count().clamp(10, 24) as u8))
+            @if !is_copy { (example_links(visit, value, &value_messages)) }
             div.row {
-                (schema("value-subject", "Value schema", value_subject))
+                (schema_fields(visit, KeyOrValue::Value, value, &subjects, &value_messages))
                 @if count > MERGED_MAX {
                     (partition.placeholder("Automatic").number())
                 } @else {
                     (partition.select([(String::new(), "Automatic".to_owned())].into_iter().chain(partitions)))
                 }
             }
-            (field(visit, "headers", "Headers").initial(&draft.headers).hint("name: value, one per line").area(3))
-            (field(visit, "tombstone", "Tombstone").hint("Sends a null value, which deletes the key from a compacted \
-                topic.").checkbox())
+            @let lines = draft.header_lines();
+            (field(visit, "headers", "Headers").initial(&lines).hint("name: value, one per line").area(3))
+            (tombstone.hint("Sends a null value. Compaction deletes the key.").checkbox())
             div.row {
                 button.primary { "Produce" }
                 a.button.quiet href=(records_link(visit, topic, &[])) { "Cancel" }
@@ -206,6 +230,40 @@ async fn form(visit: &Visit, count: usize, draft: Option<RecordDraft>) -> Consol
         .below(topic, visit.topic_link(topic))
         .below("Messages", records_link(visit, topic, &[]))
         .body(body)
+}
+
+fn schema_fields(
+    visit: &Visit,
+    part: KeyOrValue,
+    draft: &DraftPart,
+    subjects: &[String],
+    messages: &[String],
+) -> Markup {
+    let [subject, message] = ["subject", "message"].map(|what| format!("{}-{what}", part.name()));
+    let [subject_label, message_label] = ["schema", "message type"].map(|what| format!("{} {what}", part.label()));
+    let options = [("", "None (plain text)")].into_iter().chain(subjects.iter().map(|it| (&**it, &**it)));
+    html! {
+        @if !subjects.is_empty() { (field(visit, &subject, &subject_label).initial(draft.subject()).select(options)) }
+        @if messages.len() > 1 {
+            @let options = messages.iter().map(|name| (name, name));
+            (field(visit, &message, &message_label).initial(&draft.message).select(options))
+        }
+    }
+}
+
+/// Links that begin the form again with an example of another message type.
+fn example_links(visit: &Visit, value: &DraftPart, messages: &[String]) -> Markup {
+    let link = records_link(visit, &visit.parameters[0], &["new"]).with("value-subject", value.subject());
+    html! {
+        @if messages.len() > 1 {
+            p.muted {
+                "Start from an example of:"
+                @for message in messages.iter().take(EXAMPLES_OFFERED_MAX) {
+                    " " a href=(link.clone().with("value-message", message)) { (name(message)) }
+                }
+            }
+        }
+    }
 }
 
 /// The subjects that the caller may see; none if the registry does not answer.

@@ -7,7 +7,6 @@ use std::time::Duration;
 use maud::{Markup, html};
 
 use super::decoding::{stored_part, subject_link, type_name};
-use super::filter::KeyOrValue;
 use super::merge::OffsetRanges;
 use super::scan::{RecordScan, RecordSieve, ScanLimits};
 use super::selection::{record_link, records_link};
@@ -19,6 +18,7 @@ use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{byte_size, counted, time_span};
 use ottla_records::{Header, Record};
 use ottla_registry::SchemaWorker;
+use ottla_tools::records::KeyOrValue;
 use ottla_tools::redrive::LetterOrigin;
 use ottla_web::{Operation, ResourceType};
 
@@ -201,6 +201,7 @@ fn parts(visit: &Visit, found: &WholeRecord, prefix: &str, worker: &mut SchemaWo
                                 a href=(subject_link(visit, &schema.subject).with("version", schema.version)) {
                                     (name(&schema.subject)) ", version " (schema.version)
                                 }
+                                @if let Some(message) = &decoded.message { code { (name(message)) } }
                             } @else {
                                 (badge(Tone::Plain, kind))
                             }

@@ -102,8 +102,8 @@ impl RecordSieve {
     /// A record that is too large to be read is picked, so that no search misses it in silence.
     fn picks(&self, record: &ScannedRecord, worker: &mut SchemaWorker) -> bool {
         let (Some(filter), Some(content)) = (&self.filter, &record.content) else { return true };
-        filter.picks(&content.headers, |part| {
-            let decoded = self.decoder.decode(content, part, worker)?;
+        filter.picks(&content.headers, |part, style| {
+            let decoded = self.decoder.decode_as(style, content, part, worker)?;
             if let Some(why) = &decoded.failure {
                 self.undecoded
                     .get_or_init(|| format!("partition {}, offset {}: {why}", record.partition, record.offset));

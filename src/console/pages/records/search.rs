@@ -20,7 +20,7 @@ use crate::kit::{Link, PageAnswer, PageFailure, PageOutcome, PageUpdate, Visit};
 use ottla_base::ids::PartitionIndex;
 use ottla_base::memory::FairPermit;
 use ottla_base::phrases::{byte_size, counted, grouped};
-use ottla_client::partition_of;
+use ottla_tools::records::Partitioner;
 
 const FIRST_STEP: ScanLimits = ScanLimits { rows: 100, bytes: 128 << 20, time: Duration::from_secs(1) };
 const RUN: ScanLimits = ScanLimits { rows: 100, bytes: 16 << 30, time: Duration::from_secs(120) };
@@ -80,16 +80,14 @@ fn key_advice(visit: &Visit, count: usize, filter: &RecordFilter) -> Markup {
     let Some(key) = filter.exact_key().filter(|_| count > 1 && visit.text("partition").is_empty()) else {
         return html! {};
     };
-    let mut crc = flate2::Crc::new();
-    crc.update(key.as_bytes());
     let link = |partition: PartitionIndex| {
         html! { a href=(chosen_link(visit, &[]).with("partition", partition)) { "partition " (partition) } }
     };
     html! {
         p.muted {
             "Searching one partition is faster. The Java producer sends this key to "
-            (link(partition_of(key.as_bytes(), count as PartitionIndex))) ", and librdkafka sends it to "
-            (link((crc.sum() as usize % count) as PartitionIndex)) "."
+            (link(Partitioner::Murmur2.partition(key.as_bytes(), count as PartitionIndex))) ", and librdkafka sends it to "
+            (link(Partitioner::Crc32.partition(key.as_bytes(), count as PartitionIndex))) "."
         }
     }
 }

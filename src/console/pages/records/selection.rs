@@ -78,7 +78,7 @@ impl RecordSelection {
         let until = position_of(visit, "until", "Before")?.unwrap_or(LogPosition::End);
         let (after, before) =
             (places_of(visit, "after", partitions.start)?, places_of(visit, "before", partitions.start)?);
-        let mut questions = vec![(START, Visible::Committed), (END, Visible::Committed), (END, Visible::Everything)];
+        let mut questions = vec![(START, Visible::Committed), (END, Visible::Committed)];
         for position in [from, until] {
             if let LogPosition::Time(ms) = position {
                 questions.push((ms.max(0), Visible::Committed));
@@ -89,7 +89,10 @@ impl RecordSelection {
             let times = names.iter().map(|name| (name.clone(), time)).collect();
             async move { client.offsets_at(&times, visible).await }
         };
-        let answers = join_all(questions.into_iter().map(ask)).await;
+        // Asked first, so that it exceeds the stable offset only if a transaction is open, however fast records arrive.
+        let high_watermarks = ask((END, Visible::Everything)).await;
+        let mut answers = join_all(questions.into_iter().map(ask)).await;
+        answers.insert(2, high_watermarks);
         let mut selection = RecordSelection { first: partitions.start, ..RecordSelection::default() };
         for name in &names {
             let found: Result<Vec<Offset>, _> = answers.iter().map(|answer| answer[name].clone()).collect();

@@ -2,7 +2,7 @@
 
 use maud::{Markup, html};
 
-use super::filter::{KeyOrValue, PLACES, TESTS};
+use super::filter::{PLACES, TESTS};
 use super::scan::{RecordScan, RecordSieve};
 use super::selection::{MERGED_MAX, RecordSelection, chosen_link, order_of, record_link, records_link};
 use super::values::{clock, excerpt};
@@ -14,6 +14,7 @@ use crate::pages::topics::topic_page;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::{byte_size, counted};
 use ottla_registry::SchemaWorker;
+use ottla_tools::records::KeyOrValue;
 use ottla_web::{Operation, ResourceType};
 
 /// Of a key and of a value in a row.

@@ -7,10 +7,10 @@ use std::fmt::Write;
 use maud::{Markup, html};
 use regex::bytes::Regex;
 
-use super::json_text::{JsonPiece, indent, indented, is_json};
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{byte_size, printable};
 use ottla_base::timestamps::timestamp_text;
+use ottla_tools::records::json_text::{JsonPiece, indent, indented, is_json};
 
 /// Most bytes that a page shows of a text, and of anything else.
 const TEXT_BYTES_MAX: usize = 1 << 20;

@@ -14,7 +14,7 @@ const INDENTED_BYTES_MAX: usize = 4 << 20;
 
 /// What a piece of an indented text is.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub(super) enum JsonPiece {
+pub enum JsonPiece {
     Name,
     Text,
     /// A number, `true`, `false` or `null`.
@@ -30,19 +30,19 @@ struct JsonTokens<'a> {
 }
 
 /// True for an object or an array that is valid.
-pub(super) fn is_json(text: &str) -> bool {
+pub fn is_json(text: &str) -> bool {
     text.trim_ascii_start().starts_with(['{', '[']) && serde_json::from_str::<IgnoredAny>(text).is_ok()
 }
 
 /// `None` unless the text [`is_json`], or if the result would be huge.
-pub(in crate::pages) fn indented(text: &str) -> Option<String> {
+pub fn indented(text: &str) -> Option<String> {
     let mut whole = is_json(text).then(String::new)?;
     indent(text, |_, piece| whole.push_str(if whole.len() > INDENTED_BYTES_MAX { "" } else { piece }));
     (whole.len() <= INDENTED_BYTES_MAX).then_some(whole)
 }
 
 /// Hands the pieces of a text that [`is_json`] to `put`.
-pub(super) fn indent<'a>(text: &'a str, mut put: impl FnMut(JsonPiece, &'a str)) {
+pub fn indent<'a>(text: &'a str, mut put: impl FnMut(JsonPiece, &'a str)) {
     let (mut tokens, mut depth, mut before) = (JsonTokens { rest: text }.peekable(), 0usize, "");
     while let Some(token) = tokens.next() {
         let (has_opened, closes) = (matches!(before, "{" | "["), matches!(token, "}" | "]"));
@@ -62,12 +62,17 @@ pub(super) fn indent<'a>(text: &'a str, mut put: impl FnMut(JsonPiece, &'a str))
 }
 
 /// True if the text [`is_json`], and `is_hit` says so of the text of a value at `path`: duplicate keys give several.
-pub(super) fn any_at(text: &str, path: &[String], is_hit: &dyn Fn(&str) -> bool) -> bool {
+pub fn any_at(text: &str, path: &[String], is_hit: &dyn Fn(&str) -> bool) -> bool {
     JsonTokens { rest: text }.value_has(path, is_hit) && is_json(text)
 }
 
+/// The tokens of a text that [`is_json`], which together are the text without its white space.
+pub(super) fn tokens(text: &str) -> impl Iterator<Item = &str> {
+    JsonTokens { rest: text }
+}
+
 /// What a string says; any other value as it is.
-pub(super) fn unquoted(value: &str) -> Cow<'_, str> {
+pub fn unquoted(value: &str) -> Cow<'_, str> {
     match value.strip_prefix('"').and_then(|rest| rest.strip_suffix('"')) {
         Some(inner) if inner.contains('\\') => serde_json::from_str(value).map_or(Cow::Borrowed(inner), Cow::Owned),
         inner => Cow::Borrowed(inner.unwrap_or(value)),

@@ -1,0 +1,84 @@
+"""`consume --where` and `--latest`, `get`, keys with schemas, and docs/develop/querying.md as it is printed."""
+
+import json
+import os
+import re
+import subprocess
+import sys
+from pathlib import Path
+
+from confluent_kafka import Producer
+from confluent_kafka.serialization import MessageField, SerializationContext
+from shop import Shop, record
+
+from harness.waiting import LIMIT_S
+
+PAGE = Path(__file__).resolve().parents[3] / "docs" / "develop" / "querying.md"
+
+
+def test_where_counts_matches_and_commits_past_the_others(shop: Shop) -> None:
+    shop.write("numbers", [{"key": f"k{n}", "value": json.dumps({"n": n}), "headers": {"odd": str(n % 2)}}
+                           for n in range(100)])
+    odd = ["--where", "n >= 10", "--where", "header.odd = 1"]
+    in_group = ["consume", "numbers", "--group", "odd", "--from-beginning", *odd, "-n", 2]
+    assert shop.ottla(*in_group).lines == [{"n": 11}, {"n": 13}]
+    assert shop.ottla(*in_group).lines == [{"n": 15}, {"n": 17}]
+    assert shop.ottla("consume", "numbers", "--until", "end", "--where", "key ~ ^k9.$", "-n", 1).lines == [{"n": 90}]
+
+
+def test_latest_and_get_ignore_aborted_and_deleted_records(shop: Shop) -> None:
+    shop.create("table", 12)
+    shop.write("table", [{"key": f"k{n % 50}", "value": str(n)} for n in range(5000)] + [{"key": "k0", "value": None}])
+    producer = Producer({**shop.site.kafka(), "transactional.id": "aborts"})
+    producer.init_transactions(LIMIT_S)
+    producer.begin_transaction()
+    producer.produce("table", key="k1", value="aborted")
+    producer.flush(LIMIT_S)
+    producer.abort_transaction(LIMIT_S)
+    latest = shop.ottla("consume", "table", "--latest", "--keys", "--separator", "=").out.split()
+    assert sorted(latest) == sorted(f"k{n}={4950 + n}" for n in range(1, 50))
+    assert shop.ottla("consume", "table", "--latest", "--where", "value < 4952").out == "4951\n"
+    found = shop.ottla("get", "table", "k1")
+    assert found.out == "4951\n" and "searched only" in found.err
+    assert "deleted" in shop.ottla("get", "table", "k0", code=3).err
+    assert "searched 12 partitions" in shop.ottla("get", "table", "k50", code=3).err
+    for partition in range(12):
+        shop.write("table", [{"key": f"custom-{partition}", "value": "found", "partition": partition}]
+                   + [{"key": "filler", "value": "", "partition": partition}] * 1500)
+    assert {shop.ottla("get", "table", f"custom-{partition}").out for partition in range(12)} == {"found\n"}
+
+
+def test_keys_with_schemas(shop: Shop) -> None:
+    """`keys`, `get` and `erase` know a key under every version of its subject."""
+    shop.create("orders", 4)
+    name, of_key = {"name": "id", "type": "string"}, SerializationContext("orders", MessageField.KEY)
+    versions = [record("Key", dict(name)), record("Key", dict(name), {"name": "shop", "type": "int", "default": 1})]
+    shop.write("orders", [{"key": shop.avro(schema)({"id": key}, of_key), "value": f"{key} v{version}",
+                           "timestamp": 1_900_000_000_000 + version}
+                          for version, schema in enumerate(versions) for key in ("o-7", "o-8") for _ in range(20)])
+    assert '{"id":"o-7","shop":1}' in shop.ottla("keys", "orders").out
+    assert shop.ottla("get", "orders", '{"id": "o-7"}').out == "o-7 v1\n"
+    erased = shop.ottla("erase", "--topic", "orders", "--key", '{"id":"o-7"}', "--timeout", "2m")
+    assert "warning" not in erased.err
+    assert set(shop.ottla("consume", "orders", "--until", "end").out.splitlines()) == {"o-8 v0", "o-8 v1"}
+    shop.register("names-key", '"string"')
+    shop.ottla("produce", "names", "--encode", "-K", ":", given="order-7:a\n8:b\n")
+    assert [message.key()[5:] for message in shop.stored("names")] == [b"\x0eorder-7", b"\x028"]
+    shop.ottla("erase", "--topic", "names", "--key", "order-7")
+    assert shop.ottla("consume", "names", "--until", "end", "--decode", "--keys").out == '"8"\tb\n'
+
+
+def test_the_manual(shop: Shop, tmp_path: Path) -> None:
+    """Each `bash` block prints the `text` block that follows it."""
+    (tmp_path / "ottla").symlink_to(os.environ["OTTLA_BIN"])
+    profile = tmp_path / "shop.properties"
+    profile.write_text(f"bootstrap.servers={shop.site.bootstrap}\nschema.registry.url={shop.site.url('registry')}\n")
+    path = os.pathsep.join([str(tmp_path), str(Path(sys.executable).parent), os.environ["PATH"]])
+    env = {**os.environ, "PATH": path, "OTTLA_PROFILE": str(profile)}
+    blocks = re.findall(r"(?s)```bash\n(.*?)```(?:\s*```text\n(.*?)```)?", PAGE.read_text())
+    assert sum(bool(expected) for _, expected in blocks) >= 5
+    for script, expected in blocks:
+        ended = subprocess.run(["bash", "-euo", "pipefail", "-c", script], cwd=tmp_path, env=env, text=True,
+                               capture_output=True, timeout=LIMIT_S, check=False)
+        assert ended.returncode == 0, f"{script}\n{ended.stderr}"
+        assert not expected or ended.stdout == expected, script

@@ -1,0 +1,121 @@
+//! The properties of Confluent's `kafka-avro-console-*` tools and of their Protobuf and JSON Schema counterparts.
+//!
+//! Invariant: records have Confluent's JSON, not the readable JSON of `ottla produce` and `ottla consume`.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::read_text;
+use super::registry_access::{LOCAL_REGISTRY, is_registry_property, registry_of};
+use ottla_base::env::Env;
+use ottla_schemas::{JsonStyle, SchemaRef, SchemaType};
+use ottla_tools::records::{
+    KeyOrValue, PartSchema, RecordEncoder, RecordSchemas, RecordView, SchemaLoadFailure, id_in,
+};
+use ottla_tools::remote_registry::{DraftReference, SchemaDraft};
+
+const STRING_SERIALIZER: &str = "org.apache.kafka.common.serialization.StringSerializer";
+
+/// The properties of a line reader or a formatter. Those about schemas are taken out, and Kafka's own remain.
+pub(super) struct SchemaProperties<'a>(pub &'a mut BTreeMap<String, String>);
+
+impl SchemaProperties<'_> {
+    /// The view of a consumer, and what separates a schema ID from its key or value if IDs are printed.
+    pub(super) fn view(&mut self, env: &Env) -> Result<(RecordView, Option<String>), String> {
+        let mut view = RecordView::new(env, self.schemas(env)?, |_| ());
+        let is_printed =
+            |name: &str, default| self.0.get(name).map_or(default, |word| word.trim().eq_ignore_ascii_case("true"));
+        view.decodes = KeyOrValue::BOTH.map(|part| {
+            let name = part.name();
+            is_printed(&format!("print.{name}"), part == KeyOrValue::Value)
+                && !self.0.contains_key(&format!("{name}.deserializer"))
+        });
+        view.style = JsonStyle::Exact;
+        let separator = self.0.remove("schema.id.separator").unwrap_or_else(|| "\t".into());
+        Ok((view, self.switch("print.schema.ids", false).then_some(separator)))
+    }
+
+    /// The encoder of a producer. It registers the schemas, unless the properties say otherwise.
+    pub(super) async fn encoder(
+        &mut self,
+        env: &Env,
+        topic: &str,
+        schema_type: SchemaType,
+    ) -> Result<RecordEncoder, String> {
+        let schemas = self.schemas(env)?;
+        let mut encoder = RecordEncoder::new(schemas.clone(), topic, JsonStyle::Exact);
+        let registers = self.switch("auto.register", true) & self.switch("auto.register.schemas", true);
+        let (uses_latest, normalize) =
+            (self.switch("use.latest.version", false), self.switch("normalize.schemas", false));
+        let has_keys = self.0.get("parse.key").is_some_and(|word| word.trim().eq_ignore_ascii_case("true"));
+        let has_plain_keys = match self.0.remove("key.serializer") {
+            Some(class) if class.trim() != STRING_SERIALIZER => {
+                return Err(format!("key.serializer={class} is not supported: use {STRING_SERIALIZER}, or key.schema"));
+            }
+            class => class.is_some(),
+        };
+        for part in KeyOrValue::BOTH {
+            let (name, subject) = (part.name(), part.subject(topic));
+            let (draft, id) = (self.draft(name, schema_type, normalize)?, self.0.remove(&format!("{name}.schema.id")));
+            let message = self.0.remove(&format!("{name}.message.full.name"));
+            if part == KeyOrValue::Key && (!has_keys || has_plain_keys) {
+                continue;
+            }
+            let registry = schemas.registry()?;
+            let schema = match (id, draft) {
+                (Some(id), _) => {
+                    let id = SchemaRef::parse(id.trim())
+                        .ok_or_else(|| format!("{name}.schema.id={id}: expected a number"))?;
+                    schemas.named(id, &subject).await?
+                }
+                (None, draft) if uses_latest && (draft.is_none() || !registers) => schemas
+                    .of_subject(&subject, None)
+                    .await?
+                    .ok_or_else(|| format!("subject {subject} does not exist"))?,
+                (None, Some(draft)) => {
+                    let found = if registers {
+                        registry.register(&subject, &draft).await
+                    } else {
+                        registry.look_up(&subject, &draft).await
+                    };
+                    schemas.named(id_in(&found.map_err(SchemaLoadFailure::from)?)?, &subject).await?
+                }
+                (None, None) => {
+                    return Err(format!("set the property {name}.schema, {name}.schema.file or {name}.schema.id"));
+                }
+            };
+            encoder.parts[part as usize] = Some(PartSchema { schema, message, is_chosen: true });
+        }
+        Ok(encoder)
+    }
+
+    fn draft(&mut self, part: &str, schema_type: SchemaType, normalize: bool) -> Result<Option<SchemaDraft>, String> {
+        let mut text_of = |key: String| {
+            let (text, file) = (self.0.remove(&key), self.0.remove(&format!("{key}.file")));
+            text.map(Ok).or_else(|| file.map(|path| read_text(Path::new(path.trim())))).transpose()
+        };
+        let (text, references) = (text_of(format!("{part}.schema"))?, text_of(format!("{part}.refs"))?);
+        let invalid = || format!("{part}.refs: expected a JSON array of objects with name, subject and version");
+        let references: Vec<Value> =
+            serde_json::from_str(references.as_deref().unwrap_or("[]")).map_err(|_| invalid())?;
+        let reference = |one: &Value| {
+            let (name, subject) = (one["name"].as_str()?.to_owned(), one["subject"].as_str()?.to_owned());
+            Some(DraftReference { name, subject, version: one["version"].as_u64().and_then(|it| it.try_into().ok()) })
+        };
+        let references = references.iter().map(reference).collect::<Option<_>>().ok_or_else(invalid)?;
+        Ok(text.map(|text| SchemaDraft { schema_type: schema_type.name(), text, references, normalize }))
+    }
+
+    fn schemas(&mut self, env: &Env) -> Result<RecordSchemas, String> {
+        let properties: BTreeMap<_, _> = self.0.extract_if(.., |key, _| is_registry_property(key)).collect();
+        let url = properties.get("schema.registry.url").map_or(LOCAL_REGISTRY, String::as_str);
+        Ok(RecordSchemas(Ok(Arc::new(registry_of(env, url, &properties)?))))
+    }
+
+    fn switch(&mut self, name: &str, default: bool) -> bool {
+        self.0.remove(name).map_or(default, |word| word.trim().eq_ignore_ascii_case("true"))
+    }
+}

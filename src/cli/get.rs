@@ -1,0 +1,141 @@
+//! `ottla get`: the newest record of one key.
+
+use std::process::ExitCode;
+
+use clap::Args;
+
+use super::client::{ClientArgs, with_schema_stack};
+use super::consume::RecordOutputArgs;
+use super::erase::from_hex;
+use super::print_error;
+use super::registry_access::RecordRegistryArgs;
+use super::streaming::{record_output, run_stream, warn};
+use ottla_base::env::Env;
+use ottla_base::phrases::counted;
+use ottla_client::{TopicInterest, Visible};
+use ottla_tools::records::{
+    Consumption, KeyForms, KeyLookup, LogPosition, RangePlan, RangeStart, RecordPrinter, RecordSchemas, RecordView,
+    StopRequest,
+};
+
+const ABSENT: u8 = 3;
+
+/// Print the newest record with a given key.
+///
+/// Reads backwards from the end of the topic, and ignores records of open and aborted transactions. The partitions that
+/// the Java, librdkafka and Sarama partitioners choose for the key are searched first. If they have no value for the
+/// key, all other partitions are searched too. There is no index, so a missing key costs a read of the whole topic.
+///
+/// Keys and values that have a schema are deserialized. If the subject TOPIC-key exists, write the key as JSON; a
+/// string needs no quotes.
+///
+/// Exit codes: 0 the key has a value, 1 failure, 2 invalid command line, 3 the key is absent or was deleted.
+#[derive(Args)]
+#[command(after_help = r#"Examples:
+  ottla get customers c-17
+  ottla get accounts '{"tenant":"acme","id":7}' --json
+  ottla get events --hex 00000000000004d2 --offsets --timestamps"#)]
+pub(super) struct GetArgs {
+    /// The topic to search.
+    topic: String,
+
+    /// The record key.
+    #[arg(allow_negative_numbers = true)]
+    key: String,
+
+    /// Interpret the key as hexadecimal, two digits per byte.
+    #[arg(long)]
+    hex: bool,
+
+    /// Search every partition, even if the key is found in a usual one. Use this if partitions were added to the topic.
+    #[arg(long)]
+    all_partitions: bool,
+
+    /// Use no schemas: match the key byte for byte, and print the record as it is stored.
+    #[arg(long, conflicts_with = "registry_url")]
+    raw: bool,
+
+    #[command(flatten)]
+    output: RecordOutputArgs,
+
+    #[command(flatten)]
+    registry: RecordRegistryArgs,
+
+    #[command(flatten)]
+    client: ClientArgs,
+}
+
+impl GetArgs {
+    pub(super) fn run(&self) -> ExitCode {
+        with_schema_stack(|| run_stream(async |env| self.get(&env).await))
+    }
+
+    async fn get(&self, env: &Env) -> Result<ExitCode, String> {
+        let client = self.client.connect(env).await?;
+        let schemas = if self.raw { None } else { Some(self.registry.schemas(&self.client, &client).await?) };
+        let key = self.key_forms(schemas.as_ref()).await?;
+        let found = KeyLookup::of(&client, &self.topic, &key, self.all_partitions).await?;
+        let all = counted(found.partition_count, "partition");
+        let Some((partition, offset)) = found.position else {
+            let hint = match &schemas {
+                Some(RecordSchemas(Err(_))) if !self.hex => " If the keys have a schema, specify --registry-url.",
+                _ => "",
+            };
+            print_error(&format!("The key is not in topic {} (searched {all}).{hint}", self.topic));
+            return Ok(ExitCode::from(ABSENT));
+        };
+        if found.is_tombstone {
+            print_error(&format!(
+                "The key was deleted by the tombstone at partition {partition}, offset {offset} (searched {all})."
+            ));
+            return Ok(ExitCode::from(ABSENT));
+        }
+        let plan = RangePlan {
+            topics: TopicInterest::Listed([self.topic.clone()].into()),
+            partitions: vec![partition],
+            from: RangeStart::At(LogPosition::Offset(offset)),
+            until: Some(LogPosition::Offset(offset + 1)),
+            visible: Visible::Committed,
+        };
+        let mut printer = RecordPrinter::new(self.output.format(), record_output()?, Some(1));
+        if let Some(schemas) = schemas {
+            printer.view.insert(RecordView::new(env, schemas, warn)).decodes = self.output.printed_parts();
+        }
+        let mut consumption = Consumption::new(env, printer, None, &StopRequest::default());
+        consumption.of_ranges(&client, &plan, warn).await?;
+        if consumption.printed() == 0 {
+            return Err("the record was compacted or deleted during the search; try again".into());
+        }
+        let searched = match found.searched.len() == found.partition_count as usize {
+            true => format!("searched {all}"),
+            false => format!("searched only {:?} of {all}; --all-partitions searches the others", found.searched),
+        };
+        print_error(&format!("Found at partition {partition}, offset {offset} ({searched})."));
+        Ok(ExitCode::SUCCESS)
+    }
+
+    async fn key_forms(&self, schemas: Option<&RecordSchemas>) -> Result<KeyForms, String> {
+        let mut forms = KeyForms::default();
+        if self.hex {
+            forms.stored.insert(from_hex(&self.key).ok_or("--hex: the key is not valid hexadecimal")?);
+            return Ok(forms);
+        }
+        forms.stored.insert(self.key.clone().into_bytes());
+        let Some(schemas) = schemas.filter(|schemas| schemas.0.is_ok()) else { return Ok(forms) };
+        let versions = schemas
+            .of_keys(&self.topic)
+            .await
+            .map_err(|why| format!("{}. To search without schemas, use --raw", String::from(why)))?;
+        for [stored, payload] in versions.iter().flat_map(|schema| schema.key_forms(&self.key)) {
+            forms.stored.insert(stored);
+            forms.with_header.insert(payload);
+        }
+        if !versions.is_empty() && forms.with_header.is_empty() {
+            warn(&format!(
+                "the key does not match any version of subject {}-key, so it is searched as plain text",
+                self.topic
+            ));
+        }
+        Ok(forms)
+    }
+}

@@ -1,0 +1,119 @@
+//! Translates the connection properties of librdkafka, as kcat and confluent-kafka read them, to those of Java. Pure.
+//!
+//! Invariants: a Java property in the same file takes precedence. Nothing here makes a connection less secure than the
+//! file says, and a security property that has no effect gets a warning.
+
+use std::collections::BTreeMap;
+
+use ottla_config::PropertyEntry;
+
+/// Properties that differ only in their name.
+const RENAMED: [(&str, &str); 6] = [
+    ("metadata.broker.list", "bootstrap.servers"),
+    ("sasl.mechanisms", "sasl.mechanism"),
+    ("ssl.ca.location", "ssl.truststore.location"),
+    ("ssl.ca.pem", "ssl.truststore.certificates"),
+    ("ssl.certificate.pem", "ssl.keystore.certificate.chain"),
+    ("ssl.key.pem", "ssl.keystore.key"),
+];
+/// Files whose text Java takes.
+const INLINED: [(&str, &str); 2] =
+    [("ssl.certificate.location", "ssl.keystore.certificate.chain"), ("ssl.key.location", "ssl.keystore.key")];
+/// Properties that have no effect, unless they have this value.
+const UNSUPPORTED: [(&str, &str); 6] = [
+    ("enable.ssl.certificate.verification", "true"),
+    ("ssl.crl.location", ""),
+    ("ssl.curves.list", ""),
+    ("ssl.sigalgs.list", ""),
+    ("sasl.oauthbearer.config", ""),
+    ("sasl.oauthbearer.extensions", ""),
+];
+const SECURITY_PACKAGE: &str = "org.apache.kafka.common.security";
+
+/// The Java properties that a file implies, and the warnings about it.
+#[derive(Default)]
+pub(super) struct TranslatedProperties {
+    pub added: Vec<(String, String)>,
+    pub warnings: Vec<String>,
+}
+
+/// `entries` are those of `text`, as Java reads it.
+pub(super) fn translate(
+    text: &str,
+    entries: &BTreeMap<String, PropertyEntry>,
+    read_text: &dyn Fn(&str) -> Result<String, String>,
+) -> Result<TranslatedProperties, String> {
+    let text = text.replace("\r\n", "\n");
+    // librdkafka knows no escapes, so a backslash in a password is just that.
+    let literal = |key: &str| {
+        let entry = entries.get(key)?;
+        let line = text.split(['\n', '\r']).nth(entry.line - 1).and_then(|line| line.split_once('='));
+        let value = line.map(|(_, value)| value).filter(|_| !key.ends_with(".pem")).unwrap_or(&entry.value);
+        Some(value.trim().to_owned()).filter(|value| !value.is_empty())
+    };
+    let mut translated = TranslatedProperties::default();
+    let mut add = |key: &str, value: String| {
+        translated.added.extend((!entries.contains_key(key)).then(|| (key.to_owned(), value)));
+    };
+    for (own, java) in RENAMED {
+        literal(own).filter(|value| value != "probe").into_iter().for_each(|value| add(java, value));
+    }
+    for (own, java) in INLINED {
+        if let Some(path) = literal(own) {
+            add(java, read_text(&path).map_err(|why| format!("line {}: {own}: {why}", entries[own].line))?);
+        }
+    }
+    let quoted = |value: &str| format!("\"{}\"", value.replace('\\', "\\\\").replace('"', "\\\""));
+    let mechanism = literal("sasl.mechanism").or_else(|| literal("sasl.mechanisms")).unwrap_or_default().to_uppercase();
+    if let Some(user) = literal("sasl.username").filter(|_| !entries.contains_key("sasl.jaas.config")) {
+        let line = entries["sasl.username"].line;
+        let password = literal("sasl.password").ok_or(format!("line {line}: sasl.username requires sasl.password"))?;
+        let module = if mechanism.starts_with("SCRAM") { "scram.ScramLoginModule" } else { "plain.PlainLoginModule" };
+        let (user, password) = (quoted(&user), quoted(&password));
+        add("sasl.jaas.config", format!("{SECURITY_PACKAGE}.{module} required username={user} password={password};"));
+    } else if literal("sasl.oauthbearer.method").is_some_and(|method| method.eq_ignore_ascii_case("oidc")) {
+        let options = [("clientId", "client.id"), ("clientSecret", "client.secret"), ("scope", "scope")];
+        let option = |(name, key): (&str, &str)| {
+            Some(format!(" {name}={}", quoted(&literal(&format!("sasl.oauthbearer.{key}"))?)))
+        };
+        let (package, options) =
+            (format!("{SECURITY_PACKAGE}.oauthbearer"), String::from_iter(options.into_iter().filter_map(option)));
+        add("sasl.jaas.config", format!("{package}.OAuthBearerLoginModule required{options};"));
+        add("sasl.login.callback.handler.class", format!("{package}.OAuthBearerLoginCallbackHandler"));
+    }
+    const IDENTIFICATION: &str = "ssl.endpoint.identification.algorithm";
+    if literal(IDENTIFICATION).is_some_and(|name| name == "none") {
+        translated.added.push((IDENTIFICATION.into(), String::new()));
+    }
+    for (key, _) in
+        UNSUPPORTED.iter().filter(|(key, usual)| literal(key).is_some_and(|it| !it.eq_ignore_ascii_case(usual)))
+    {
+        translated.warnings.push(format!("line {}: {key} is not supported and has no effect", entries[*key].line));
+    }
+    Ok(translated)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn translated(text: &str) -> Result<TranslatedProperties, String> {
+        translate(text, &ottla_config::parse_properties(text)?, &|path| Err(format!("{path} is missing")))
+    }
+
+    #[test]
+    fn a_password_keeps_its_backslashes_and_quotes() {
+        let found =
+            translated("sasl.mechanisms=SCRAM-SHA-512\r\nsasl.username=a\r\nsasl.password=x\\t\"y \r\n").unwrap();
+        assert_eq!(found.added[0], ("sasl.mechanism".into(), "SCRAM-SHA-512".into()));
+        assert!(found.added[1].1.ends_with(r#"ScramLoginModule required username="a" password="x\\t\"y";"#));
+    }
+
+    #[test]
+    fn what_cannot_be_used_is_named_with_its_line() {
+        assert_eq!(translated("#\nsasl.username=a").err().unwrap(), "line 2: sasl.username requires sasl.password");
+        assert_eq!(translated("ssl.key.location=k").err().unwrap(), "line 1: ssl.key.location: k is missing");
+        let found = translated("enable.ssl.certificate.verification=false").unwrap();
+        assert_eq!((found.added.len(), found.warnings.len()), (0, 1));
+    }
+}

@@ -1,0 +1,153 @@
+//! What a consumer does to a record before it is printed: deserializing its key and value, and filtering it.
+//!
+//! Invariants: what cannot be deserialized stays as it is, and the reason goes with it. A registry that is unavailable
+//! ends the run instead, because no record would be deserialized or matched.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
+
+use tokio::sync::{mpsc, oneshot};
+
+use super::filter::{KeyOrValue, RecordCondition};
+use super::record::ShownRecord;
+use super::record_schemas::{LoadedSchema, RecordSchemas, SchemaLoadFailure};
+use ottla_base::env::Env;
+use ottla_schemas::{Framed, JsonStyle, SchemaRef};
+
+/// Most schemas that are kept, and most different warnings.
+const KNOWN_MAX: usize = 1000;
+const WARNINGS_MAX: usize = 10;
+
+type SchemaOutcome = Result<Arc<LoadedSchema>, SchemaLoadFailure>;
+type SchemaQuery = (SchemaRef, String, oneshot::Sender<SchemaOutcome>);
+
+/// Deserializes and filters records. Its calls block while a schema is loaded.
+pub struct RecordView {
+    /// Whether the key and the value are printed deserialized. A condition deserializes what it needs in any case.
+    pub decodes: [bool; 2],
+    pub style: JsonStyle,
+    /// All of them must hold.
+    pub conditions: Vec<RecordCondition>,
+    pub(super) parts: [ViewedPart; 2],
+    queries: mpsc::Sender<SchemaQuery>,
+    known: BTreeMap<(KeyOrValue, SchemaRef), SchemaOutcome>,
+    warn: fn(&str),
+    warned: BTreeSet<(KeyOrValue, SchemaRef)>,
+}
+
+/// The key or the value of the current record.
+#[derive(Default)]
+pub(super) struct ViewedPart {
+    pub state: PartState,
+    /// Valid if the state is `Decoded`.
+    pub json: String,
+}
+
+#[derive(Default)]
+pub(super) enum PartState {
+    #[default]
+    Unread,
+    /// It is null, or names no schema.
+    Plain,
+    /// With the indexes of its Protobuf message.
+    Decoded(Arc<LoadedSchema>, Vec<i32>),
+    Failed(String),
+}
+
+impl RecordView {
+    /// A view that prints and passes everything as it is. `warn` is told once about each schema whose records fail.
+    pub fn new(env: &Env, schemas: RecordSchemas, warn: fn(&str)) -> RecordView {
+        let (queries, mut asked) = mpsc::channel::<SchemaQuery>(1);
+        env.spawn(async move {
+            while let Some((id, subject, response)) = asked.recv().await {
+                _ = response.send(schemas.named(id, &subject).await);
+            }
+        });
+        RecordView {
+            decodes: [false; 2],
+            style: JsonStyle::Readable,
+            conditions: Vec::new(),
+            parts: Default::default(),
+            queries,
+            known: BTreeMap::new(),
+            warn,
+            warned: BTreeSet::new(),
+        }
+    }
+
+    /// Makes `record` the current one, and returns whether it matches. If so, the parts to be printed are read.
+    pub(super) fn accept(&mut self, record: &ShownRecord<'_>) -> Result<bool, String> {
+        self.parts.iter_mut().for_each(|part| part.state = PartState::Unread);
+        for at in 0..self.conditions.len() {
+            let bytes = match self.conditions[at].part() {
+                Some(part) => self.read(record, part).map(|()| self.bytes(record, part))?,
+                None => None,
+            };
+            if !self.conditions[at].holds(bytes, record.headers) {
+                return Ok(false);
+            }
+        }
+        for part in KeyOrValue::BOTH {
+            if self.decodes[part as usize] {
+                self.read(record, part)?;
+            }
+        }
+        Ok(true)
+    }
+
+    /// The JSON of a part of the current record that was deserialized, or else its bytes.
+    pub(super) fn bytes<'a>(&'a self, record: &ShownRecord<'a>, part: KeyOrValue) -> Option<&'a [u8]> {
+        match &self.parts[part as usize] {
+            ViewedPart { state: PartState::Decoded(..), json } => Some(json.as_bytes()),
+            _ => record.part(part),
+        }
+    }
+
+    fn read(&mut self, record: &ShownRecord<'_>, part: KeyOrValue) -> Result<(), String> {
+        if !matches!(self.parts[part as usize].state, PartState::Unread) {
+            return Ok(());
+        }
+        let header = record.headers.iter().rfind(|header| header.key == Framed::HEADERS[part as usize]);
+        let header = header.and_then(|header| header.value.as_deref());
+        let data = record.part(part).filter(|data| header.is_some() || matches!(data.first(), Some(0 | 1)));
+        let framed = data.and_then(|data| Framed::parse(data, header).ok());
+        let Some(framed) = framed.filter(|framed| !matches!(framed.schema, SchemaRef::Id(..=0))) else {
+            self.parts[part as usize].state = PartState::Plain;
+            return Ok(());
+        };
+        let schema = self.schema(record.topic, part, framed.schema);
+        let json = &mut self.parts[part as usize].json;
+        json.clear();
+        let state = match schema.map(|schema| (schema.decode(self.style, &framed, json), schema)) {
+            Ok((Ok(indexes), schema)) => PartState::Decoded(schema, indexes),
+            _ if !framed.is_deliberate() => PartState::Plain,
+            Ok((Err(why), schema)) => PartState::Failed(format!("the data does not match schema {}: {why}", schema.id)),
+            Err(SchemaLoadFailure::Unusable(why)) => PartState::Failed(why),
+            Err(SchemaLoadFailure::Registry(why)) => return Err(why),
+        };
+        if let PartState::Failed(why) = &state
+            && self.warned.len() < WARNINGS_MAX
+            && self.warned.insert((part, framed.schema))
+        {
+            let ShownRecord { topic, partition, offset, .. } = record;
+            (self.warn)(&format!(
+                "cannot deserialize the {} at {topic}-{partition}, offset {offset}: {why}",
+                part.name()
+            ));
+        }
+        self.parts[part as usize].state = state;
+        Ok(())
+    }
+
+    fn schema(&mut self, topic: &str, part: KeyOrValue, id: SchemaRef) -> SchemaOutcome {
+        if self.known.len() >= KNOWN_MAX {
+            self.known.clear();
+        }
+        let load = || {
+            let (sender, receiver) = oneshot::channel();
+            _ = self.queries.blocking_send((id, part.subject(topic), sender));
+            receiver.blocking_recv().unwrap_or_else(|_| Err(SchemaLoadFailure::Registry("interrupted".into())))
+        };
+        self.known.entry((part, id)).or_insert_with(load).clone()
+    }
+}

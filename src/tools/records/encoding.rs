@@ -1,0 +1,122 @@
+//! Serializes the keys and values of input lines with schemas.
+//!
+//! Invariant: a record that was printed by `consume --decode --json` gets its schema ID and message type back, unless
+//! the command line names a schema.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use super::filter::KeyOrValue;
+use super::json_line::PartNote;
+use super::record::OutgoingRecord;
+use super::record_schemas::{LoadedSchema, RecordSchemas};
+use ottla_schemas::json::Json;
+use ottla_schemas::{Framed, JsonStyle, SchemaRef};
+
+const KNOWN_MAX: usize = 1000;
+
+/// Serializes the records of one topic.
+pub struct RecordEncoder {
+    schemas: RecordSchemas,
+    topic: String,
+    style: JsonStyle,
+    /// Of the key and of the value. A part without one is stored as it is, unless its line names a schema.
+    pub parts: [Option<PartSchema>; 2],
+    known: BTreeMap<(KeyOrValue, SchemaRef), Arc<LoadedSchema>>,
+}
+
+/// The schema of keys or of values.
+#[derive(Clone)]
+pub struct PartSchema {
+    pub schema: Arc<LoadedSchema>,
+    /// The Protobuf message type.
+    pub message: Option<String>,
+    /// The user has named the schema, so the schema ID of a line does not replace it.
+    pub is_chosen: bool,
+}
+
+impl RecordEncoder {
+    pub fn new(schemas: RecordSchemas, topic: &str, style: JsonStyle) -> RecordEncoder {
+        RecordEncoder { schemas, topic: topic.to_owned(), style, parts: [None, None], known: BTreeMap::new() }
+    }
+
+    /// Replaces the JSON of the key and the value by their serialized form. The error names the part and the field.
+    pub(super) async fn encode(&mut self, record: &mut OutgoingRecord, notes: [PartNote; 2]) -> Result<(), String> {
+        let mut is_plain = true;
+        for (part, note) in KeyOrValue::BOTH.into_iter().zip(notes) {
+            let data = if part == KeyOrValue::Key { &mut record.key } else { &mut record.value };
+            is_plain &= !note.is_binary;
+            let Some(data) = data.as_mut().filter(|_| !note.is_binary) else { continue };
+            let Some(PartSchema { schema, message, .. }) = self.schema_of(part, &note).await? else { continue };
+            let failed = |why| format!("the {} does not match schema {}: {why}", part.name(), schema.id);
+            let (prefix, payload) = self.serialized(&schema, message.as_deref(), data, &note).map_err(failed)?;
+            // A header that names the schema takes the place of the prefix.
+            match record.headers.iter_mut().rfind(|header| header.key == Framed::HEADERS[part as usize]) {
+                Some(header) => (header.value, *data) = (Some(prefix.into()), payload.into()),
+                None => *data = [prefix, payload].concat().into(),
+            }
+            is_plain = false;
+        }
+        if is_plain && record.value.is_some() {
+            let subject = KeyOrValue::Value.subject(&self.topic);
+            return Err(format!("subject {subject} does not exist, and the line has no value_schema_id"));
+        }
+        Ok(())
+    }
+
+    async fn schema_of(&mut self, part: KeyOrValue, note: &PartNote) -> Result<Option<PartSchema>, String> {
+        let given = self.parts[part as usize].clone();
+        let message = given.as_ref().and_then(|given| given.message.clone()).or_else(|| note.message.clone());
+        let Some(id) = note.schema.filter(|_| !given.as_ref().is_some_and(|given| given.is_chosen)) else {
+            return Ok(given.map(|given| PartSchema { message, ..given }));
+        };
+        if !self.known.contains_key(&(part, id)) {
+            let schema = self.schemas.named(id, &part.subject(&self.topic)).await?;
+            if self.known.len() >= KNOWN_MAX {
+                self.known.clear();
+            }
+            self.known.insert((part, id), schema);
+        }
+        Ok(Some(PartSchema { schema: Arc::clone(&self.known[&(part, id)]), message, is_chosen: false }))
+    }
+
+    /// The prefix and the payload.
+    fn serialized(
+        &self,
+        schema: &LoadedSchema,
+        message: Option<&str>,
+        data: &Bytes,
+        note: &PartNote,
+    ) -> Result<(Vec<u8>, Vec<u8>), String> {
+        let text = str::from_utf8(data).map_err(|_| "the text is not valid UTF-8")?;
+        let indexes = message.map(|name| schema.parsed.message_named(name)).transpose().map_err(|why| why.0)?;
+        let is_readable = self.style == JsonStyle::Readable;
+        let encode = |value: &Json| {
+            let (indexes, mut payload) = (indexes.as_deref().unwrap_or_default(), Vec::new());
+            let outcome = schema.encode(self.style, value, indexes, &mut payload);
+            let others = if message.is_none() && is_readable { schema.other_messages_for(value) } else { Vec::new() };
+            match (outcome, others.join(", ")) {
+                (Ok(()), others) if others.is_empty() => Ok((schema.id.prefix(schema.schema_type, indexes), payload)),
+                (Err(why), others) if others.is_empty() => Err(why.0),
+                (outcome, others) => {
+                    let first = schema.parsed.record_name(&[]).filter(|_| outcome.is_ok());
+                    let all = first.map_or_else(|| others.clone(), |first| format!("{first}, {others}"));
+                    Err(format!("select the message type with --message or --key-message; the input fits {all}"))
+                }
+            }
+        };
+        let as_json =
+            || Json::parse(text).map_err(|why| format!("invalid JSON: {why}")).and_then(|value| encode(&value));
+        let as_string = || encode(&Json::String(text.to_owned()));
+        if note.is_string {
+            as_string().or_else(|why| as_json().map_err(|_| why))
+        } else if is_readable && !text.trim_start().starts_with(['{', '[']) {
+            // A string needs no quotes.
+            as_json().or_else(|why| as_string().map_err(|_| why))
+        } else {
+            as_json()
+        }
+    }
+}

@@ -1,0 +1,142 @@
+//! Finds the newest record of each key in bounded memory. If a topic has too many keys for one pass, each pass covers
+//! a range of the keys' hashes.
+
+use std::collections::HashMap;
+use std::hash::{BuildHasher, RandomState};
+use std::ops::{ControlFlow, RangeInclusive};
+
+use super::record::ShownRecord;
+use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
+use ottla_client::{ReaderNews, TopicReader};
+
+/// The table of one pass then takes about 100 MB.
+pub(super) const KEYS_MAX: usize = 1_800_000;
+
+/// The passes that are still to be made.
+pub(super) struct LatestPasses {
+    /// Two hashes of 64 bits identify a key. Their seeds are secret, so no producer can make two keys collide.
+    hashers: [RandomState; 2],
+    waiting: Vec<RangeInclusive<u64>>,
+    keys_max: usize,
+}
+
+/// The newest record of a key so far.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub(super) struct NewestRecord {
+    pub partition: PartitionIndex,
+    pub offset: Offset,
+    pub timestamp_ms: WallMillis,
+    pub is_tombstone: bool,
+}
+
+/// One pass over the records.
+struct LatestPass<'a> {
+    passes: &'a mut LatestPasses,
+    hashes: RangeInclusive<u64>,
+    newest: HashMap<[u64; 2], NewestRecord>,
+}
+
+impl NewestRecord {
+    pub fn of(record: &ShownRecord<'_>) -> NewestRecord {
+        let ShownRecord { partition, offset, timestamp_ms, value, .. } = *record;
+        NewestRecord { partition, offset, timestamp_ms, is_tombstone: value.is_none() }
+    }
+
+    /// Offsets decide within a partition, and timestamps between partitions.
+    pub fn is_newer_than(&self, other: &NewestRecord) -> bool {
+        match self.partition == other.partition {
+            true => self.offset > other.offset,
+            false => (self.timestamp_ms, self.partition) > (other.timestamp_ms, other.partition),
+        }
+    }
+}
+
+impl LatestPasses {
+    pub fn new(keys_max: usize) -> LatestPasses {
+        LatestPasses { hashers: Default::default(), waiting: vec![0..=u64::MAX], keys_max }
+    }
+
+    pub fn is_done(&self) -> bool {
+        self.waiting.is_empty()
+    }
+
+    /// Reads all of `reader`, and returns the sorted positions of the newest records of some more keys. Keys whose
+    /// newest record is a tombstone are omitted.
+    pub async fn next(
+        &mut self,
+        mut reader: TopicReader,
+        warn: fn(&str),
+    ) -> Result<Vec<(PartitionIndex, Offset)>, String> {
+        let Some(mut pass) = self.begin() else { return Ok(Vec::new()) };
+        while let Some(news) = reader.news().await? {
+            match news {
+                ReaderNews::Warning(sentence) => warn(&sentence),
+                ReaderNews::Records(runs) => {
+                    for run in runs {
+                        run.visit(|batch, record| {
+                            pass.note(&ShownRecord::new("", run.source.partition, batch, record));
+                            ControlFlow::<()>::Continue(())
+                        })?;
+                    }
+                }
+            }
+        }
+        Ok(pass.positions())
+    }
+
+    fn begin(&mut self) -> Option<LatestPass<'_>> {
+        Some(LatestPass { hashes: self.waiting.pop()?, passes: self, newest: HashMap::new() })
+    }
+}
+
+impl LatestPass<'_> {
+    fn note(&mut self, record: &ShownRecord<'_>) {
+        let Some(key) = record.key else { return };
+        let (hash, found) =
+            (self.passes.hashers.each_ref().map(|hasher| hasher.hash_one(key)), NewestRecord::of(record));
+        if !self.hashes.contains(&hash[0]) {
+            return;
+        }
+        let known = self.newest.entry(hash).or_insert(found);
+        if found.is_newer_than(known) {
+            *known = found;
+        }
+        if self.newest.len() > self.passes.keys_max {
+            let (first, last) = (*self.hashes.start(), *self.hashes.end());
+            let middle = first.midpoint(last);
+            self.passes.waiting.push(middle + 1..=last);
+            self.hashes = first..=middle;
+            self.newest.retain(|hash, _| hash[0] <= middle);
+        }
+    }
+
+    fn positions(self) -> Vec<(PartitionIndex, Offset)> {
+        let live = self.newest.into_values().filter(|record| !record.is_tombstone);
+        let mut positions: Vec<_> = live.map(|record| (record.partition, record.offset)).collect();
+        positions.sort_unstable();
+        positions
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn passes_with_little_memory_find_each_live_key_once() {
+        let (mut passes, mut found, mut count) = (LatestPasses::new(50), Vec::new(), 0);
+        while let Some(mut pass) = passes.begin() {
+            for offset in 0..3000 {
+                let (key, is_deleted) = ((offset % 1000).to_string(), offset >= 2900);
+                let value = (!is_deleted).then_some(&b"v"[..]);
+                pass.note(&ShownRecord { offset, key: Some(key.as_bytes()), value, ..ShownRecord::default() });
+                assert!(pass.newest.len() <= 50);
+            }
+            found.extend(pass.positions());
+            count += 1;
+        }
+        found.sort_unstable();
+        assert_eq!(found, Vec::from_iter((2000..2900).map(|offset| (0, offset))));
+        assert!((20..100).contains(&count), "{count} passes");
+    }
+}

@@ -1,0 +1,198 @@
+//! The schemas of records, loaded from any Confluent-compatible registry together with all that they refer to.
+//!
+//! Parsing and serializing need a stack of [`ottla_schemas::STACK_BYTES`]; deserializing does not.
+
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use serde_json::Value;
+
+use super::filter::KeyOrValue;
+use crate::remote_registry::{RemoteFailure, RemoteRegistry};
+use ottla_schemas::json::Json;
+use ottla_schemas::{
+    Framed, JsonStyle, ParsedSchema, RecordCodec, Referenced, SchemaError, SchemaRef, SchemaType, Strictness,
+    WorkBudget,
+};
+
+/// Most schemas that one refers to, directly or not.
+const REFERENCED_MAX: usize = 1000;
+/// Enough for the largest record that a broker accepts by default many times over.
+const STEPS_MAX: u64 = 10 * WorkBudget::STEPS_DEFAULT;
+
+/// A registry, or the reason why none is known. That reason is an error only when a schema is needed.
+#[derive(Clone)]
+pub struct RecordSchemas(pub Result<Arc<RemoteRegistry>, String>);
+
+/// A schema that is ready for records.
+pub struct LoadedSchema {
+    pub id: SchemaRef,
+    pub schema_type: SchemaType,
+    pub parsed: ParsedSchema,
+    /// The version in its subject, if it was looked up by subject.
+    pub version: Option<u64>,
+    codec: RecordCodec,
+    /// The top-level Protobuf messages, with their indexes.
+    messages: Vec<(String, Vec<i32>)>,
+}
+
+/// Why a schema could not be loaded.
+#[derive(Clone, Debug)]
+pub enum SchemaLoadFailure {
+    /// The registry does not have it, or it is invalid. Other schemas may load.
+    Unusable(String),
+    /// The registry is unknown, is unavailable or denies access.
+    Registry(String),
+}
+
+impl From<RemoteFailure> for SchemaLoadFailure {
+    fn from(failure: RemoteFailure) -> SchemaLoadFailure {
+        match failure.status {
+            _ if failure.is_not_found() => SchemaLoadFailure::Unusable(failure.message),
+            401 => SchemaLoadFailure::Registry(format!(
+                "schema registry: {}; set basic.auth.user.info or bearer.auth.token in the client properties",
+                failure.message
+            )),
+            _ => SchemaLoadFailure::Registry(format!("schema registry: {}", failure.message)),
+        }
+    }
+}
+
+impl From<SchemaLoadFailure> for String {
+    fn from(failure: SchemaLoadFailure) -> String {
+        let (SchemaLoadFailure::Unusable(why) | SchemaLoadFailure::Registry(why)) = failure;
+        why
+    }
+}
+
+impl RecordSchemas {
+    pub fn registry(&self) -> Result<&RemoteRegistry, SchemaLoadFailure> {
+        self.0.as_deref().map_err(|why| SchemaLoadFailure::Registry(why.clone()))
+    }
+
+    /// The schema that a record names. `subject` selects the schema context.
+    pub async fn named(&self, id: SchemaRef, subject: &str) -> Result<Arc<LoadedSchema>, SchemaLoadFailure> {
+        let registry = self.registry()?;
+        let found = match id {
+            SchemaRef::Guid(_) => registry.by_guid(&id.to_string()).await,
+            SchemaRef::Id(number) => match registry.by_id(number.cast_unsigned(), Some(subject)).await {
+                // The schema may belong to another subject, as with RecordNameStrategy or a copied topic.
+                Err(failure) if failure.is_not_found() => registry.by_id(number.cast_unsigned(), None).await,
+                found => found,
+            },
+        };
+        self.load(id, &found?).await
+    }
+
+    /// One version of a subject, by default the latest. Returns `None` if there is no such subject.
+    pub async fn of_subject(
+        &self,
+        subject: &str,
+        version: Option<u32>,
+    ) -> Result<Option<Arc<LoadedSchema>>, SchemaLoadFailure> {
+        let found = match self.registry()?.version(subject, version, version.is_some()).await {
+            Err(failure) if failure.lacks_subject() => return Ok(None),
+            found => found?,
+        };
+        self.load(id_in(&found)?, &found).await.map(Some)
+    }
+
+    /// Every version of a topic's key subject, also those that were deleted. Old records may have any of them.
+    pub async fn of_keys(&self, topic: &str) -> Result<Vec<Arc<LoadedSchema>>, SchemaLoadFailure> {
+        let subject = KeyOrValue::Key.subject(topic);
+        let versions = match self.registry()?.versions(&subject, true).await {
+            Err(failure) if failure.lacks_subject() => return Ok(Vec::new()),
+            versions => versions?,
+        };
+        let mut schemas = Vec::new();
+        for version in versions.as_array().into_iter().flatten().filter_map(|number| number.as_u64()?.try_into().ok()) {
+            schemas.extend(self.of_subject(&subject, Some(version)).await?);
+        }
+        Ok(schemas)
+    }
+
+    async fn load(&self, id: SchemaRef, found: &Value) -> Result<Arc<LoadedSchema>, SchemaLoadFailure> {
+        let unusable = |why: SchemaError| SchemaLoadFailure::Unusable(format!("schema {id} cannot be used: {why}"));
+        let schema_type = found["schemaType"].as_str().map_or(Some(SchemaType::Avro), SchemaType::named);
+        let schema_type = schema_type.ok_or_else(|| unusable(SchemaError("unknown schema type".into())))?;
+        let texts = self.referenced(found).await?;
+        let referenced: Vec<_> = texts.iter().map(|(name, text)| Referenced { name, text }).collect();
+        let (text, budget) = (found["schema"].as_str().unwrap_or_default(), &mut WorkBudget::new(STEPS_MAX));
+        let parsed =
+            ParsedSchema::parse(schema_type, text, &referenced, Strictness::Stored, budget).map_err(unusable)?;
+        let codec = parsed.codec(budget).map_err(unusable)?;
+        let messages = parsed.message_types().into_iter().filter(|(_, indexes)| indexes.len() == 1).collect();
+        Ok(Arc::new(LoadedSchema { id, schema_type, parsed, version: found["version"].as_u64(), codec, messages }))
+    }
+
+    /// The names and texts of the schemas that `root` refers to, each after those that it needs.
+    async fn referenced(&self, root: &Value) -> Result<Vec<(String, String)>, SchemaLoadFailure> {
+        let references = |schema: &Value| schema["references"].as_array().cloned().unwrap_or_default().into_iter();
+        let text = |value: &Value| value.as_str().unwrap_or_default().to_owned();
+        let (mut done, mut names, mut path) = (Vec::new(), BTreeSet::new(), vec![(references(root), None)]);
+        while let Some((waiting, _)) = path.last_mut() {
+            let Some(next) = waiting.find(|reference| names.insert(text(&reference["name"]))) else {
+                done.extend(path.pop().and_then(|(_, finished)| finished));
+                continue;
+            };
+            if names.len() > REFERENCED_MAX {
+                return Err(SchemaLoadFailure::Unusable(format!(
+                    "the schema refers to more than {REFERENCED_MAX} others"
+                )));
+            }
+            let version = next["version"].as_u64().and_then(|number| number.try_into().ok());
+            let found = self.registry()?.version(&text(&next["subject"]), version, true).await?;
+            path.push((references(&found), Some((text(&next["name"]), text(&found["schema"])))));
+        }
+        Ok(done)
+    }
+}
+
+/// The schema ID in a response of the registry.
+pub fn id_in(response: &Value) -> Result<SchemaRef, SchemaLoadFailure> {
+    let id = response["id"].as_i64().and_then(|id| i32::try_from(id).ok());
+    id.map(SchemaRef::Id).ok_or_else(|| SchemaLoadFailure::Registry("the registry's response has no schema ID".into()))
+}
+
+impl LoadedSchema {
+    /// Appends the JSON of a key or a value, and returns the indexes of its Protobuf message.
+    pub fn decode(&self, style: JsonStyle, framed: &Framed<'_>, out: &mut String) -> Result<Vec<i32>, SchemaError> {
+        let (indexes, payload) = framed.open(self.schema_type)?;
+        self.codec.decode_as(style, payload, &indexes, out, &mut WorkBudget::new(STEPS_MAX))?;
+        Ok(indexes)
+    }
+
+    /// Appends the payload for `value`, without the schema ID.
+    pub fn encode(
+        &self,
+        style: JsonStyle,
+        value: &Json,
+        indexes: &[i32],
+        out: &mut Vec<u8>,
+    ) -> Result<(), SchemaError> {
+        self.codec.encode_as(style, value, indexes, out, &mut WorkBudget::new(STEPS_MAX))
+    }
+
+    /// The names of the top-level Protobuf messages, other than the first, that `value` fits.
+    pub fn other_messages_for(&self, value: &Json) -> Vec<&str> {
+        let fits = |indexes: &[i32]| self.encode(JsonStyle::Readable, value, indexes, &mut Vec::new()).is_ok();
+        self.messages.iter().skip(1).filter(|(_, indexes)| fits(indexes)).map(|(name, _)| &**name).collect()
+    }
+
+    /// The bytes that this schema gives a key that a person typed, as each message that it fits: with the schema ID,
+    /// and as the bare payload that goes with an ID in a header.
+    pub fn key_forms(&self, text: &str) -> Vec<[Vec<u8>; 2]> {
+        let first = [(String::new(), Vec::new())];
+        let messages = if self.messages.is_empty() { &first[..] } else { &self.messages };
+        let values = [Json::parse(text).ok(), Some(Json::String(text.to_owned()))];
+        let form = |indexes: &[i32], value: &Json| {
+            let mut payload = Vec::new();
+            self.encode(JsonStyle::Readable, value, indexes, &mut payload).ok()?;
+            Some([[&self.id.prefix(self.schema_type, indexes)[..], &payload].concat(), payload])
+        };
+        messages
+            .iter()
+            .filter_map(|(_, indexes)| values.iter().flatten().find_map(|value| form(indexes, value)))
+            .collect()
+    }
+}
