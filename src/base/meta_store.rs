@@ -98,7 +98,7 @@ impl MetaStore for MemoryStore {
     fn put_many(&self, writes: Vec<StoreWrite>, sync: bool) -> io::Result<()> {
         let mut state = self.state.lock();
         if state.dead {
-            return Err(io::Error::other("the process of this store has crashed"));
+            return Err(io::Error::other("cannot write to the in-memory metadata store after a simulated crash"));
         }
         write_to(&mut state.visible, &writes);
         state.volatile.push(writes);

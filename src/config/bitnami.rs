@@ -192,8 +192,8 @@ impl Image<'_> {
         let clients = self.clients()?;
         let has_logins = has_file || self.written.keys().any(|key| key.ends_with(".sasl.jaas.config"));
         if clients.is_empty() && !has_logins {
-            let why = "Ottla does not use Bitnami's publicly known default password: set KAFKA_CLIENT_USERS and \
-                       KAFKA_CLIENT_PASSWORDS";
+            let why = "No SASL client users are configured: set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS. Ottla \
+                       does not use Bitnami's publicly known default password";
             if self.variable(&["INTER_BROKER_PASSWORD", "CONTROLLER_PASSWORD"])?.is_none() {
                 return Err(format!("Listener {} uses SASL but has no JAAS configuration. {why}", listeners[0]));
             }

@@ -26,8 +26,16 @@ const OF_VENDORS: [(&str, Harmless, &str); 17] = [
     ("redpanda.remote.delete", OneOf(&["true"]), "deleting a topic always deletes its tiered data"),
     ("redpanda.iceberg.mode", OneOf(&["disabled"]), "Ottla does not support Iceberg tables"),
     ("redpanda.iceberg.delete", Any, ""),
-    ("redpanda.leaders.preference", OneOf(&["none"]), "the first replica of a partition is its preferred leader"),
-    ("write.caching", OneOf(&["false", "disabled"]), "set ottla.ack.from.memory=true instead"),
+    (
+        "redpanda.leaders.preference",
+        OneOf(&["none"]),
+        "to choose a partition's preferred leader, list that broker first in the replica assignment",
+    ),
+    (
+        "write.caching",
+        OneOf(&["false", "disabled"]),
+        "to acknowledge writes before fsync, set ottla.ack.from.memory=true",
+    ),
     ("flush.bytes", Any, ""),
     ("retention.local.target.ms", Untiered, LOCAL_MS),
     ("retention.local.target.bytes", Untiered, LOCAL_BYTES),

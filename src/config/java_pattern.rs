@@ -139,7 +139,7 @@ impl JavaSyntax<'_> {
                 // Without the flag u, Java knows the other case of ASCII only.
                 _ if !letter.is_ascii() && flags.contains('i') && !flags.contains('u') => match self.depth {
                     0 => self.text.push_str(&format!("(?-i:{letter})")),
-                    _ => return Err(format!("case-insensitive {letter} in a character class requires the u flag")),
+                    _ => return Err(format!("to match {letter} in a character class regardless of case, use (?iu)")),
                 },
                 other => self.text.push(other),
             }
@@ -180,7 +180,7 @@ impl JavaSyntax<'_> {
             '0' => {
                 let digits_max = if matches!(self.left.peek(), Some('0'..='3')) { 3 } else { 2 };
                 let code = u8::from_str_radix(&self.take_while(|digit| digit.is_digit(8), digits_max), 8);
-                self.literal(code.map_err(|_| r"\0 must be followed by an octal number")?.into());
+                self.literal(code.map_err(|_| r"the regex escape \0 must be followed by octal digits")?.into());
             }
             '1'..='9' | 'a' | 'A' | 'b' | 'B' | 'e' | 'f' | 'k' | 'n' | 'r' | 'R' | 't' | 'u' | 'x' | 'z' | 'Z' => {
                 self.text.extend(['\\', letter]);

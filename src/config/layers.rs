@@ -361,10 +361,7 @@ impl Config {
         let listeners =
             self.listeners.iter().filter(move |one| is_asked_for && one.protocol == SecurityProtocol::SaslSsl);
         listeners.filter(|one| !self.is_set_on(&one.name, None, KEY)).map(|ListenerSetting { name, .. }| {
-            format!(
-                "as in Kafka, `{KEY}` does not apply to SASL listener {name}; set {} instead",
-                own_key(name, None, KEY)
-            )
+            format!("`{KEY}` does not apply to SASL listener {name}; set {} instead", own_key(name, None, KEY))
         })
     }
 
@@ -377,9 +374,7 @@ impl Config {
         let lost = effective(&self.layers).into_keys().filter(|name| is_lost(name) && broker_row(name).is_some());
         let warning = |name: String| {
             let place = origins.place(&name, self.source_of(&name));
-            format!(
-                "`{name}`, set {place}, has no effect: the listener name in this key is unknown or is not lowercase"
-            )
+            format!("`{name}` (set {place}) has no effect: its listener is unknown or not lowercase")
         };
         lost.map(warning).collect()
     }
@@ -513,7 +508,7 @@ fn drop_repetitions(layers: &mut [Layer], origins: &Origins) -> Vec<String> {
             let kept = row.valid.distinct(value.clone());
             if kept != value {
                 let place = origins.place(name, layer.source);
-                warnings.push(format!("`{name}`, set {place}, has duplicate entries, which are ignored: {text}"));
+                warnings.push(format!("`{name}` (set {place}) has duplicate entries, which are ignored: {text}"));
                 *text = kept.to_string();
             }
         }
@@ -559,10 +554,10 @@ fn review(layers: &[Layer], origins: &Origins) -> (Vec<String>, Vec<String>) {
             problems.push(format!("{problem} ({allowed}set {})", origins.place(name, source)));
         }
         if let Some(surprise) = surprise(row, text) {
-            warnings.push(format!("`{name}`, set {}, {surprise}", origins.place(name, source)));
+            warnings.push(format!("`{name}` (set {}) {surprise}", origins.place(name, source)));
         }
         if let Some(reason) = without_effect(row, name) {
-            warnings.push(format!("`{name}`, set {}, has no effect: {reason}", origins.place(name, source)));
+            warnings.push(format!("`{name}` (set {}) has no effect: {reason}", origins.place(name, source)));
         }
     }
     (problems, warnings)
@@ -580,7 +575,7 @@ fn surprise(row: &SettingRow, text: &str) -> Option<&'static str> {
     }
     let is_of_zookeeper = row.name == "authorizer.class.name" && !["", STANDARD_AUTHORIZER].contains(&trim(text));
     is_of_zookeeper.then_some(
-        "is treated as StandardAuthorizer. Ottla does not read ACLs from ZooKeeper, so import or mirror them",
+        "is treated as StandardAuthorizer. Ottla does not read ACLs from ZooKeeper; add them with `ottla acls`",
     )
 }
 
@@ -661,7 +656,7 @@ mod tests {
         assert_eq!(config.broker().log_dirs, ["/var/lib/kafka"]);
         assert_eq!(config.broker().broker_id, 1);
         assert!(config.is_set("offsets.topic.replication.factor"));
-        let line = "`num.network.threads`, set on line 11 of server.properties, has no effect: all work runs on a \
+        let line = "`num.network.threads` (set on line 11 of server.properties) has no effect: all work runs on a \
                     shared thread pool";
         assert!(warnings.iter().any(|warning| warning == line), "{warnings:?}");
         let voters = "controller.quorum.voters=1@localhost:9093";
@@ -692,10 +687,9 @@ mod tests {
         assert_eq!(
             warnings,
             [
-                "`num.partitons`, set on line 1 of server.properties, is not a setting that Ottla recognizes and is \
-                 ignored; did you mean `num.partitions`?",
-                "`topics.wanted`, set on line 2 of server.properties, is not a setting that Ottla recognizes and is \
-                 ignored",
+                "`num.partitons` (set on line 1 of server.properties) is ignored: it is not a setting in Ottla; did \
+                 you mean `num.partitions`?",
+                "`topics.wanted` (set on line 2 of server.properties) is ignored: it is not a setting in Ottla",
             ]
         );
     }
@@ -726,7 +720,7 @@ mod tests {
         assert_eq!(config.broker().process_roles, ["broker", "controller"]);
         assert_eq!(config.listeners().len(), 1);
         assert_eq!(warnings.len(), 4, "{warnings:?}");
-        let first = "`listeners`, set on line 4 of server.properties, has duplicate entries, which are ignored: \
+        let first = "`listeners` (set on line 4 of server.properties) has duplicate entries, which are ignored: \
                      PLAINTEXT://:9092,PLAINTEXT://:9092";
         assert!(warnings.iter().any(|warning| warning.contains(first)), "{warnings:?}");
     }
@@ -735,7 +729,7 @@ mod tests {
     fn quotes_are_part_of_a_value_and_said_to_be() {
         let Loaded { config, warnings } = from_file("log.dirs=\"/data\"").unwrap();
         assert_eq!(config.broker().log_dirs, ["\"/data\""]);
-        let warning = "`log.dirs`, set on line 1 of server.properties, is quoted; the quotes become part of the value";
+        let warning = "`log.dirs` (set on line 1 of server.properties) is quoted; the quotes become part of the value";
         assert_eq!(warnings, [warning]);
     }
 

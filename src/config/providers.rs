@@ -220,7 +220,7 @@ fn kubernetes_object(is_secret: bool, path: &str) -> Result<KubernetesObject, St
     };
     match is_name(name) && namespace.is_none_or(is_name) {
         true => Ok(KubernetesObject { is_secret, namespace: namespace.map(str::to_owned), name: name.to_owned() }),
-        false => Err("expected namespace/name:key".into()),
+        false => Err("expected a Kubernetes Secret or ConfigMap reference in the form namespace/name:key".into()),
     }
 }
 

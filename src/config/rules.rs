@@ -63,7 +63,7 @@ pub fn broker_ids(name: &str, value: &SettingValue) -> Result<(), String> {
 pub fn confirmed_directory(name: &str, value: &SettingValue) -> Result<(), String> {
     match value {
         SettingValue::Text(text) if !["any", "none"].contains(&&**text) && KafkaUuid::parse(text).is_none() => {
-            Err(format!("{name} must be any, none, or the directory.id from meta.properties"))
+            Err(format!("{name} must be `any`, `none`, or the directory.id from meta.properties"))
         }
         _ => Ok(()),
     }

@@ -239,27 +239,29 @@ const THROTTLED: &str = "[partitionId]:[brokerId],... or *";
 // Why a setting has no effect.
 const THREADS: &str = "all work runs on a shared thread pool";
 const NO_KERBEROS: &str = "Kerberos is not supported";
-const OF_KAFKA: &str = "only Kafka's built-in classes are recognized; any other class fails startup";
-const OF_JAVA: &str = "the standard Java values are accepted and ignored; any other value fails startup";
+const OF_KAFKA: &str = "only Kafka's built-in classes are recognized; startup fails if any other class is specified";
+const OF_JAVA: &str = "the standard Java values are accepted and ignored; startup fails with any other value";
 const REFUSED: &str = "Java classes cannot be loaded, so startup fails if a class is specified";
 const BY_FACTOR: &str = "only sasl.login.refresh.window.factor determines when a token is refreshed";
 const UNSIGNED: &str = "Ottla does not generate JWT assertions; it reads them from sasl.oauthbearer.assertion.file";
 const NO_WARMUP: &str = "warm-up tasks are not assigned, as in Kafka 4.4";
 const NO_JVM: &str = "Java classes cannot be loaded";
-const SMALL_INDEX: &str = "there are no index files. This setting affects only tiered topics, where a low value \
-                           causes smaller uploads, as in Kafka";
+const SMALL_INDEX: &str = "this setting only limits the size of uploads to tiered storage, because Ottla has no \
+                           segment index files";
 const NO_SEGMENTS: &str = "the storage engine does not use segment or index files";
 const SYNCED: &str = "records are synced to disk before they are acknowledged; see ottla.sync.before.ack";
-const NO_PURGATORY: &str = "completed requests are freed immediately";
+const NO_PURGATORY: &str = "Ottla has no request purgatory that needs periodic purging";
 const LOADED_IN_STEPS: &str = "transaction state is loaded in fixed-size chunks";
 const METRICS: &str = "metrics are served over HTTP; see ottla.metrics.listener";
 const CONNECTING: &str = "the request timeout includes the time to connect";
 const METADATA_LOG: &str = "the controller quorum snapshots and prunes the metadata log automatically";
 const TIER_OWN: &str = "tiered storage is built in and does not use plugins; see ottla.tier.url";
 const TIER_POOLS: &str = "tiered storage does not use dedicated thread pools";
-const TIER_RATES: &str = "tiered storage rate limits do not use sample windows";
-const CHECKED_WHEN_PRODUCED: Honoured =
-    Partly("the limit applies only when records are produced, not when compaction or a timestamp lookup reads them");
+const TIER_RATES: &str = "Ottla enforces tiered storage quotas without averaging over time windows";
+const CHECKED_WHEN_PRODUCED: Honoured = Partly(
+    "the decompressed size is checked only when records are produced, not during compaction or timestamp \
+            lookups",
+);
 const MOVES_MEASURED: &str = "the rate is always measured over Kafka's default period of 11 seconds";
 
 /// One row per broker key, in the order of the manual.
@@ -281,29 +283,31 @@ settings! {
 
     section "Log" {
         hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
-            "The delay after startup before the first retention check. A delay of 30 seconds (the default) or less is \
-             capped at log.retention.check.interval.ms.";
+            "The delay after startup before the first retention check. If this value is 30 seconds (the default) or \
+             less, the first check runs after this delay or after log.retention.check.interval.ms, whichever is \
+             shorter.";
     }
     section "Disk health" {
         "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
             "How long a read or write may take before its data directory is considered stalled. Replicas in a stalled \
              directory give up leadership and leave the ISR. 0 disables the check.";
         "ottla.scrub.bytes.per.second" ottla_scrub_bytes_per_second: i64 = "4194304", AtLeast(0), ClusterWide, Yes,
-            "The rate at which the scrubber, a background check for corruption, reads each data directory. While \
-             clients are using the disk, the scrubber reads at a quarter of this rate. 0 disables the scrubber.";
+            "The rate, in bytes per second, at which the broker scans each data directory for corruption (scrubbing). \
+             The scan slows to a quarter of this rate while the disk is serving client requests. 0 disables scrubbing.";
         "ottla.scrub.interval.ms" ottla_scrub_interval_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
             "The pause between two background checks (scrubs) of the disk for corruption.";
     }
     section "Tiered storage" {
         "ottla.tier.restore.point.retention.ms" ottla_tier_restore_point_retention_ms: i64 = "-1", AtLeast(-1),
             ClusterWide, Yes,
-            "How long restore points (metadata snapshots in the bucket) and the data they refer to are kept. The \
-             maximum is one third of ottla.reclaim.delay.max.ms, or 8 hours by default. -1 selects that maximum. If \
-             you lower ottla.tier.delete.delay.ms, -1 selects six times that delay, up to the maximum.";
+            "How long restore points (metadata snapshots in the bucket) and the data they refer to are kept. -1 means \
+             8 hours, if other settings have their defaults. The retention never exceeds one third of \
+             ottla.reclaim.delay.max.ms. If ottla.tier.delete.delay.ms is below its default, -1 means six times that \
+             delay.";
         "ottla.tier.metadata.runs" ottla_tier_metadata_runs: i32 = "8192", AtLeast(1), ClusterWide, Yes,
-            "Limits the size of the cluster metadata, which has an entry for each offset range uploaded to tiered \
-             storage. Above this number of entries, the oldest move to an index in the bucket. The effective limit is \
-             at least two entries per tiered partition.";
+            "The maximum number of tiered storage entries in the cluster metadata. Each entry describes one uploaded \
+             offset range. Older entries are moved to an index in the bucket. The limit is raised if necessary to \
+             allow two entries per tiered partition.";
         "ottla.tier.sse" ottla_tier_sse: Option<String> = null, OneOf(&["AES256", "aws:kms", "aws:kms:dsse"]), ReadOnly,
             Yes,
             "The server-side encryption to request for S3 uploads. Set it if the bucket policy requires it.";
@@ -362,7 +366,7 @@ settings! {
             Yes,
             "The listeners reserved for controller traffic. They do not serve regular clients.";
         "early.start.listeners" early_start_listeners: Option<Vec<String>> = null, Distinct, ReadOnly,
-            Ignored("listeners never need to wait for the authorizer"),
+            Ignored("Ottla's authorizer is built in and does not delay the start of any listener"),
             "The listeners to open before the authorizer is ready.";
         "controller.quorum.voters" controller_quorum_voters: Vec<String> = "",
             Custom { check: rules::voters, allowed: "{id}@{host}:{port},..." }, ReadOnly,
@@ -376,13 +380,14 @@ settings! {
             Yes,
             "Whether a new controller joins the quorum automatically.";
         "controller.quorum.election.timeout.ms" controller_quorum_election_timeout_ms: i32 = "1000", AtLeast(0),
-            ReadOnly, Ignored("controller.quorum.fetch.timeout.ms controls election timing"),
+            ReadOnly, Ignored("Ottla derives the election timeout from controller.quorum.fetch.timeout.ms instead"),
             "How long a candidate waits for votes before it starts another election.";
         "controller.quorum.fetch.timeout.ms" controller_quorum_fetch_timeout_ms: i32 = "2000", AtLeast(0), ReadOnly,
             Yes,
             "How long a voter can go without contact with the leader before it starts an election.";
         "controller.quorum.election.backoff.max.ms" controller_quorum_election_backoff_max_ms: i32 = "1000",
-            AtLeast(0), ReadOnly, Ignored("controller.quorum.fetch.timeout.ms controls election timing"),
+            AtLeast(0), ReadOnly, Ignored("Ottla derives the election timeout from controller.quorum.fetch.timeout.ms \
+                instead"),
             "The maximum backoff between elections.";
         "controller.quorum.append.linger.ms" controller_quorum_append_linger_ms: i32 = "25", AtLeast(0), ReadOnly,
             Ignored("the controller writes records without delay; records that arrive during one write are batched \
@@ -417,7 +422,7 @@ settings! {
         "background.threads" background_threads: i32 = "10", AtLeast(1), ClusterWide, Ignored(THREADS),
             "The number of threads for background tasks.";
         "queued.max.requests" queued_max_requests: i32 = "500", AtLeast(1), ReadOnly,
-            Ignored("backpressure is applied per connection"),
+            Ignored("Ottla has no shared request queue; it limits pending requests per connection"),
             "The number of queued requests at which the broker stops reading from sockets.";
         "queued.max.request.bytes" queued_max_request_bytes: i64 = "-1", Any, ReadOnly,
             Partly("Kafka has no limit by default, but Ottla defaults to 512 MiB, or less on a broker with little \
@@ -433,7 +438,7 @@ settings! {
         "socket.request.max.bytes" socket_request_max_bytes: i32 = "104857600", AtLeast(1), ReadOnly, Yes,
             "The maximum size of a request.";
         "socket.listen.backlog.size" socket_listen_backlog_size: i32 = "50", AtLeast(1), ReadOnly,
-            Ignored("the backlog size is chosen automatically"),
+            Ignored("Ottla chooses the size of the TCP listen queue automatically"),
             "The maximum number of connections waiting to be accepted.";
         "max.connections" max_connections: i32 = "2147483647", AtLeast(0), ClusterWide, Yes,
             "The maximum number of open connections to this broker.";
@@ -452,8 +457,8 @@ settings! {
             AtLeast(0), ReadOnly, Yes,
             "The delay before a connection is closed after failed authentication.";
         "request.timeout.ms" request_timeout_ms: i32 = "30000", Any, ReadOnly,
-            Partly("this setting mainly limits how long a request waits for the controller to apply a metadata change"),
-            "How long this broker waits for responses to its own requests.";
+            Partly("this timeout also applies while a request waits for the controller to apply a metadata change"),
+            "How long this broker waits for a response to a request that it sends to another node.";
         "socket.connection.setup.timeout.ms" socket_connection_setup_timeout_ms: i64 = "10000", Any, ReadOnly,
             Ignored(CONNECTING),
             "The initial timeout for connecting to another broker.";
@@ -527,16 +532,16 @@ settings! {
         "cordoned.log.dirs" cordoned_log_dirs: Vec<String> = "", Distinct, PerBroker, Yes,
             "The data directories in which no new replicas are placed.";
         "log.segment.bytes" log_segment_bytes: i32 = "1073741824", AtLeast(1048576), ClusterWide,
-            Partly("there are no segment files. Instead, this setting limits the batch size and the amount of recent \
-                    data left uncompacted. It also limits how much data waits to be uploaded to tiered storage"),
+            Partly("this setting limits the size of a record batch and how much new data can wait for compaction or \
+                    for upload to tiered storage. Ottla has no segment files"),
             "The maximum size of a log segment.";
         "log.roll.ms" log_roll_ms: Option<i64> = null, Any, ClusterWide,
-            Partly("there are no segment files; records expire one offset range at a time, and this setting limits the \
-                    time that a range spans"),
+            Partly("records written within this period can expire together, like a Kafka segment, although Ottla has \
+                    no segment files"),
             "The age at which a log segment is rolled. Defaults to log.roll.hours.";
         "log.roll.hours" log_roll_hours: i32 = "168", AtLeast(1), ReadOnly,
-            Partly("there are no segment files; records expire one offset range at a time, and this setting limits the \
-                    time that a range spans"),
+            Partly("records written within this period can expire together, like a Kafka segment, although Ottla has \
+                    no segment files"),
             "The age at which a log segment is rolled, in hours.";
         "log.roll.jitter.ms" log_roll_jitter_ms: Option<i64> = null, Any, ClusterWide, Ignored(NO_SEGMENTS),
             "The maximum random jitter applied to the segment roll time. Defaults to log.roll.jitter.hours.";
@@ -571,10 +576,12 @@ settings! {
             Ignored(SYNCED),
             "The interval between checks for logs to flush.";
         "log.flush.offset.checkpoint.interval.ms" log_flush_offset_checkpoint_interval_ms: i32 = "60000", AtLeast(0),
-            ReadOnly, Ignored("offsets are stored with the records, so no checkpoint is needed"),
+            ReadOnly, Ignored("Ottla stores each log's start and end offsets with its data, so it needs no checkpoint \
+                files"),
             "The interval between checkpoints of log recovery points.";
         "log.flush.start.offset.checkpoint.interval.ms" log_flush_start_offset_checkpoint_interval_ms: i32 = "60000",
-            AtLeast(0), ReadOnly, Ignored("offsets are stored with the records, so no checkpoint is needed"),
+            AtLeast(0), ReadOnly, Ignored("Ottla stores each log's start and end offsets with its data, so it needs no \
+                checkpoint files"),
             "The interval between checkpoints of log start offsets.";
         "log.segment.delete.delay.ms" log_segment_delete_delay_ms: i64 = "60000", AtLeast(0), ClusterWide,
             Ignored(NO_SEGMENTS),
@@ -585,7 +592,7 @@ settings! {
             Ignored("logs do not need recovery at startup"),
             "The number of threads that recover each data directory at startup.";
         "log.dir.failure.timeout.ms" log_dir_failure_timeout_ms: i64 = "30000", AtLeast(1), ReadOnly,
-            Ignored("the broker keeps reporting a failed data directory in every heartbeat"),
+            Ignored("Ottla reports a failed data directory in every heartbeat, with no time limit"),
             "How long a broker keeps trying to report a failed data directory to the controller.";
         "num.replica.alter.log.dirs.threads" num_replica_alter_log_dirs_threads: Option<i32> = null, Any, ReadOnly,
             Yes,
@@ -689,8 +696,8 @@ settings! {
         "offsets.topic.num.partitions" offsets_topic_num_partitions: i32 = "50", AtLeast(1), ReadOnly, Yes,
             "The partition count of __consumer_offsets.";
         "offsets.topic.segment.bytes" offsets_topic_segment_bytes: i32 = "104857600", AtLeast(1), ReadOnly,
-            Partly("there are no segment files. Instead, this setting limits the batch size and the amount of recent \
-                    data left uncompacted"),
+            Partly("this setting limits the size of a record batch and how much new data can wait for compaction. \
+                    Ottla has no segment files"),
             "The segment size of __consumer_offsets.";
         "offsets.topic.compression.codec" offsets_topic_compression_codec: i32 = "0", Between(0, 4), ReadOnly, Yes,
             "The compression codec of __consumer_offsets: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd). A \
@@ -727,10 +734,10 @@ settings! {
             Ignored(THREADS),
             "The number of threads that compute group assignments.";
         "group.coordinator.append.linger.ms" group_coordinator_append_linger_ms: i32 = "-1", AtLeast(-1), ReadOnly,
-            Ignored("group records are written immediately"),
+            Ignored("the group coordinator writes to __consumer_offsets without a batching delay"),
             "How long the group coordinator batches records before writing them. -1 adapts to the load.";
         "group.coordinator.cached.buffer.max.bytes" group_coordinator_cached_buffer_max_bytes: i32 = "1048588",
-            AtLeast(524288), ClusterWide, Ignored("append buffers are not cached"),
+            AtLeast(524288), ClusterWide, Ignored("Ottla's coordinators do not keep write buffers for reuse"),
             "The maximum size of an append buffer that the group coordinator reuses.";
         "group.consumer.session.timeout.ms" group_consumer_session_timeout_ms: i32 = "45000", AtLeast(1), ReadOnly,
             Yes,
@@ -833,7 +840,8 @@ settings! {
             "The minimum assignment interval that can be configured for a consumer group.";
         "group.consumer.max.assignment.interval.ms"
             group_consumer_max_assignment_interval_ms: i32 = "15000", AtLeast(0), ReadOnly, Yes,
-            "The maximum assignment interval that can be configured for a consumer group.";
+            "The upper limit for a consumer group's assignment interval, which is the minimum time between two \
+             computations of its partition assignment.";
         "group.share.min.session.timeout.ms" group_share_min_session_timeout_ms: i32 = "45000", AtLeast(1), ReadOnly,
             Yes,
             "The minimum session timeout that can be configured for a share group.";
@@ -924,12 +932,12 @@ settings! {
             "How long the share coordinator batches records before writing them.";
         "share.coordinator.cached.buffer.max.bytes"
             share_coordinator_cached_buffer_max_bytes: i32 = "1048588", AtLeast(524288),
-            ClusterWide, Ignored("append buffers are not cached"),
+            ClusterWide, Ignored("Ottla's coordinators do not keep write buffers for reuse"),
             "The maximum size of an append buffer that the share coordinator reuses.";
         "share.coordinator.load.buffer.size"
             share_coordinator_load_buffer_size: i32 = "5242880", AtLeast(1), ReadOnly,
             Ignored("share state is loaded in fixed-size chunks"),
-            "The read buffer size for loading share state, in bytes.";
+            "The read buffer size for loading share group state, in bytes.";
         "share.coordinator.state.topic.compression.codec"
             share_coordinator_state_topic_compression_codec: i32 = "0", Between(0, 4), ReadOnly, Yes,
             "The compression codec of __share_group_state: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd).";
@@ -1055,7 +1063,7 @@ settings! {
         "ssl.cipher.suites" ssl_cipher_suites: Vec<String> = "", Distinct, PerBroker, Yes,
             "The enabled cipher suites. If empty, all supported suites are enabled.";
         "ssl.keystore.type" ssl_keystore_type: String = "JKS", Any, PerBroker,
-            Partly("the format is detected from the contents"),
+            Partly("the keystore or truststore format is detected from the file's contents, not from this setting"),
             "The format of the keystore.";
         "ssl.keystore.location" ssl_keystore_location: Option<String> = null, Any, PerBroker, Yes,
             "The path to the keystore, which contains the private key and certificate.";
@@ -1069,7 +1077,7 @@ settings! {
             Yes,
             "The certificate chain, inline in PEM format.";
         "ssl.truststore.type" ssl_truststore_type: String = "JKS", Any, PerBroker,
-            Partly("the format is detected from the contents"),
+            Partly("the keystore or truststore format is detected from the file's contents, not from this setting"),
             "The format of the truststore.";
         "ssl.truststore.location" ssl_truststore_location: Option<String> = null, Any, PerBroker,
             Yes,
@@ -1158,10 +1166,10 @@ settings! {
             ReadOnly, Ignored(METADATA_LOG),
             "The maximum time between metadata snapshots.";
         "metadata.max.idle.interval.ms" metadata_max_idle_interval_ms: i32 = "500", AtLeast(0), ReadOnly,
-            Ignored("an idle controller does not write records"),
+            Ignored("Ottla does not write no-op records to the metadata log while the cluster is idle"),
             "The interval at which an idle controller writes a no-op record.";
         "remote.log.storage.system.enable" remote_log_storage_system_enable: bool = "false", Any, ReadOnly,
-            Ignored("this setting only reports whether tiered storage is enabled; to enable it, set ottla.tier.url"),
+            Ignored("Ottla enables tiered storage when ottla.tier.url is set"),
             "Whether tiered storage is enabled on the broker.";
         "log.local.retention.ms" log_local_retention_ms: i64 = "-2", AtLeast(-2), ClusterWide, Yes,
             "How long records stay on local disk in a tiered topic. -2 uses log.retention.ms.";
@@ -1173,8 +1181,8 @@ settings! {
             "The age at which records are uploaded to tiered storage. -1 uses log.local.retention.ms.";
         "log.remote.copy.lag.bytes" log_remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
-            "How far a record must be behind the end of the log, in bytes, before it is uploaded to tiered storage. -1 \
-             uses log.local.retention.bytes.";
+            "A record is uploaded to tiered storage once this many bytes have been written to the partition after it. \
+             -1 uses log.local.retention.bytes.";
         "remote.log.storage.manager.class.name" remote_log_storage_manager_class_name: Option<String> = null, Any,
             ReadOnly, Ignored(TIER_OWN),
             "The Java class of the remote storage plugin.";
@@ -1196,7 +1204,7 @@ settings! {
         "alter.log.dirs.replication.quota.window.size.seconds"
             alter_log_dirs_replication_quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly,
             Ignored(MOVES_MEASURED),
-            "The length of each sample window for replica moves between data directories.";
+            "The length of each sample window for the quota that throttles replica moves between data directories.";
         "kafka.metrics.reporters" kafka_metrics_reporters: Vec<String> = "", Distinct, ReadOnly, Ignored(METRICS),
             "The Java classes that report legacy (Yammer) metrics.";
         "kafka.metrics.polling.interval.secs" kafka_metrics_polling_interval_secs: i32 = "10", AtLeast(1), ReadOnly,
@@ -1236,10 +1244,10 @@ settings! {
             "The number of sample windows used to measure reads from tiered storage.";
         "remote.log.manager.fetch.quota.window.size.seconds"
             remote_log_manager_fetch_quota_window_size_seconds: i32 = "1", AtLeast(1), ReadOnly, Ignored(TIER_RATES),
-            "The length of each sample window for reads from tiered storage.";
+            "The length of each sample window for the tiered storage fetch quota.";
         "remote.log.manager.follower.thread.pool.size"
             remote_log_manager_follower_thread_pool_size: i32 = "2", AtLeast(1), ClusterWide, Ignored(TIER_POOLS),
-            "The number of threads that track uploaded offsets for follower replicas.";
+            "The number of threads that followers use to find the highest offset in tiered storage.";
         "remote.log.manager.task.interval.ms"
             remote_log_manager_task_interval_ms: i64 = "30000", AtLeast(1), ReadOnly, Yes,
             "The interval at which tiered storage tasks, such as uploads, run.";
@@ -1400,17 +1408,16 @@ settings! {
             "The Java security provider for TLS.";
         "ssl.secure.random.implementation" ssl_secure_random_implementation: Option<String> = null, Any, PerBroker,
             Partly(OF_JAVA),
-            "The Java random number generator for TLS.";
+            "The SecureRandom implementation that Kafka uses for TLS. Ottla does not use it.";
         "ssl.trustmanager.algorithm" ssl_trustmanager_algorithm: String = "PKIX", Any, PerBroker,
             Partly(OF_JAVA),
             "The Java trust manager algorithm for TLS.";
     }
     section "Ottla-specific settings" {
         "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, ClusterWide, Yes,
-            "Whether replicas acknowledge records before syncing them to disk, as Kafka does. If true, acknowledged \
-             records can be lost if all replicas crash. Writes in transactions, to compacted topics and to internal \
-             topics are always synced first. Before you enable this setting, upgrade every controller to a version \
-             that supports it.";
+            "Whether replicas acknowledge records without waiting for fsync, as Kafka does. If true, acknowledged \
+             records can be lost if all replicas crash. Transactions, compacted topics and internal topics always wait \
+             for fsync. Before you enable this setting, upgrade every controller to a version that supports it.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
             "Whether the broker uses spare disk bandwidth to speed up later reads. Ottla writes all partitions to \
              shared files. If true, it later rewrites the files so that each partition's batches are stored together. \
@@ -1426,17 +1433,18 @@ settings! {
              produce requests are rejected with a retriable error. 0 disables the reserve. -1 means 1 GiB or 5% of the \
              volume, whichever is less.";
         "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
-            "The percentage of unused memory that each cache can borrow, beyond its configured size, to serve lagging \
-             consumers. A cache returns the memory when it is needed elsewhere, and stays within the container's \
-             memory limit.";
+            "The percentage of the machine's unused memory that the read cache and the tail cache can each add to \
+             their configured size, to serve lagging consumers. The caches shrink when the memory is needed elsewhere, \
+             and stay within the container's memory limit.";
         "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
-            "Whether the broker preallocates up to 1 MiB of a data file by writing zeros, so that small writes can be \
-             synced without extending the file. Preallocation lowers median latency but raises 99th percentile \
-             latency. Disable preallocation on copy-on-write file systems such as ZFS and Btrfs.";
+            "Whether the broker writes up to 1 MiB of zeros ahead of the data in a file, so that small writes do not \
+             have to extend the file. This setting is unrelated to log.preallocate. Preallocation lowers median \
+             latency but raises 99th percentile latency. Disable preallocation on copy-on-write file systems such as \
+             ZFS and Btrfs.";
         "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
-            "The maximum decompressed size of a record batch. -1 means 100 times max.message.bytes, but at least 100 \
-             MiB.";
+            "The maximum decompressed size of a record batch. With -1, the limit is 100 MiB or 100 times \
+             max.message.bytes, whichever is larger.";
         "ottla.memory.bytes" ottla_memory_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
             "The broker's memory limit, shared by requests, responses, caches and compaction. The minimum is 128 MiB. \
              The maximum is the memory available to the host or container, and larger values are capped. -1 selects \
@@ -1445,11 +1453,11 @@ settings! {
             Custom { check: rules::metrics_listener, allowed: "{host}:{port}, or empty" }, ReadOnly, Yes,
             "The address on which metrics are served over HTTP. An empty value disables the endpoint.";
         "ottla.old.request.versions.enable" ottla_old_request_versions_enable: bool = "false", Any, ClusterWide, Yes,
-            "Whether the broker accepts the API versions that Kafka 4.0 removed, for APIs other than Produce and \
-             Fetch. Some old clients need these versions, such as sarama 1.38 with its default configuration.";
+            "Whether the broker accepts old API versions that Kafka 4.0 removed. Some old clients, such as sarama 1.38 \
+             with its default configuration, need them. This setting does not restore old Produce or Fetch versions.";
         "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
-            "The size of the cache for batches read from disk, shared by lagging consumers. The cache can grow beyond \
-             this size by borrowing unused memory.";
+            "The base size of the cache that lagging consumers share for batches read from disk. The cache can grow \
+             larger while the machine has unused memory; see ottla.idle.memory.percent.";
         "ottla.reclaim.delay.max.ms" ottla_reclaim_delay_max_ms: i64 = "86400000", AtLeast(0), ClusterWide, Yes,
             "The maximum time that deleted or compacted records remain in the broker's data files. Most are removed \
              within minutes. To remove records, the broker must rewrite their file, so a lower value causes more disk \
@@ -1459,13 +1467,12 @@ settings! {
             "The token claim that lists the user's groups, such as `groups` or `realm_access.roles`. ACLs refer to \
              these groups as `Group:name`. If not set, clients belong to no groups.";
         "ottla.seal.delay.ms" ottla_seal_delay_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "How long new batches can stay in arrival order on disk before the broker regroups them by partition. With \
-             a value of up to one minute, the broker normally regroups them early, from memory. With a higher value, \
-             it waits for the full delay and rereads them from disk. This costs extra reads, but keeps more of each \
-             partition's data together.";
+            "The maximum delay before newly written batches are sorted by partition on disk. With a delay of up to one \
+             minute, the broker normally sorts them sooner, while they are still in memory. A longer delay keeps more \
+             of each partition's data together, but the broker must read the batches back from disk.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
-            Ignored("requests are read as soon as they arrive"),
-            "How long a producer's requests can accumulate in the socket before they are read.";
+            Ignored("Ottla never delays reading from a socket"),
+            "How long to delay reading from a producer's socket so that several requests can be read at once.";
         "ottla.sync.before.ack" ottla_sync_before_ack: bool = "true", Any, ReadOnly, Yes,
             "Whether records are synced to disk before they are acknowledged. If false, writes are faster, but \
              acknowledged records can be lost if a machine crashes.";
@@ -1475,14 +1482,14 @@ settings! {
         "ottla.confirmed.directory.id" ottla_confirmed_directory_id: Option<String> = null,
             Custom { check: rules::confirmed_directory, allowed: "any, none, or a directory ID" }, ReadOnly, Yes,
             "Allows a controller in a static quorum to rejoin with an empty metadata directory, such as after a disk \
-             replacement. Set it to the new directory's ID, or to `any` or `none`. If not set, any directory formatted \
-             with `storage format` is allowed. The container image sets `none`, because it formats every empty volume \
-             automatically.";
+             replacement. Set it to the new directory's ID. `any` allows every directory, and `none` allows no \
+             directory. If not set, only a directory formatted with `storage format` is allowed. The container image \
+             sets `none`, because it formats every empty volume automatically.";
         "ottla.initial.controllers" ottla_initial_controllers: Vec<String> = "",
             Custom { check: rules::voters, allowed: "{id}@{host}:{port},..." }, ReadOnly, Yes,
             "The initial voters of a dynamic quorum, as an alternative to `storage format --initial-controllers`. The \
-             quorum is created once all of these voters have started with empty metadata directories. Once the quorum \
-             exists, a node that starts with an empty directory joins as an observer.";
+             quorum forms when all of these voters have started with empty metadata directories. After that, a node \
+             that starts with an empty directory joins as an observer.";
         "ottla.unclean.start.enable" ottla_unclean_start_enable: bool = "false", Any, ReadOnly, Yes,
             "Whether a broker starts even if some of its data is missing, such as a data directory or part of the \
              metadata. If true, the broker serves the remaining data and deletes nothing. If false, startup fails with \
@@ -1498,23 +1505,22 @@ settings! {
             "Whether the controller continuously balances replicas and leaders. Balancing moves replicas onto new \
              brokers and off full disks, and replaces the replicas of lost brokers.";
         "ottla.balance.once" ottla_balance_once: bool = "false", Any, ClusterWide, Yes,
-            "Whether a one-time rebalancing is in progress. `ottla balance` sets this value, and it is removed when \
-             the rebalancing completes. You cannot set it in the configuration file.";
+            "Makes the controller balance replicas across brokers once. `ottla balance` sets it, and the controller \
+             removes it when the balancing run completes. You cannot set it in the configuration file.";
         "ottla.balance.once.replication.factor" ottla_balance_once_replication_factor: i16 = "1", AtLeast(1),
             ClusterWide, Yes,
-            "During a one-time rebalancing (ottla.balance.once), replicas are added until every partition has at least \
-             this replication factor. This setting is removed when the rebalancing completes.";
+            "The minimum replication factor for a single balancing run (ottla.balance.once). The run adds replicas to \
+             partitions that have fewer. The controller removes this setting when the run completes.";
         "ottla.balance.moves.max" ottla_balance_moves_max: i32 = "10", Between(1, 1000), ClusterWide, Yes,
             "The maximum number of reassignments that the controller runs concurrently across the cluster.";
         "ottla.balance.throttle.bytes.per.second" ottla_balance_throttle_bytes_per_second: i64 = "52428800",
             AtLeast(1), ClusterWide, Yes,
-            "The rate limit for the replica reassignments that drain or balance brokers. The limit is per broker and \
-             per direction (incoming and outgoing). Records produced to a partition during its reassignment do not \
-             count against this limit.";
+            "The maximum rate at which a broker copies existing data during draining or balancing. The limit applies \
+             separately to incoming and outgoing traffic. Replication of newly produced records is not throttled.";
         "ottla.balance.disk.percent.max" ottla_balance_disk_percent_max: i32 = "85", Between(10, 100), ClusterWide, Yes,
             "The maximum disk usage of a broker, in percent. Automatic reassignments never fill a broker beyond this \
-             limit, and balancing moves replicas off any broker that exceeds it. 100% is the size of the broker's \
-             replicas plus its free space.";
+             limit, and balancing moves replicas off any broker that exceeds it. Usage is calculated as replica size / \
+             (replica size + free space).";
         "ottla.balance.broker.gone.ms" ottla_balance_broker_gone_ms: i64 = "1800000", AtLeast(0), ClusterWide, Yes,
             "How long a broker can be down before balancing treats it as lost and recreates its replicas on other \
              brokers. Until then, reassignments wait for the broker to return.";
@@ -1535,8 +1541,8 @@ settings! {
              certificates are used.";
         "ottla.tier.credentials" ottla_tier_credentials: Option<String> = null,
             OneOf(&["keys", "environment", "file", "web-identity", "container", "instance"]), ReadOnly, Yes,
-            "The source of the broker's object store credentials. The broker does not fall back to other sources. This \
-             setting is not needed if ottla.tier.url is a local directory.";
+            "Where the broker gets its object store credentials, such as `environment` or `web-identity`. Only the \
+             specified method is tried. This setting is not needed if ottla.tier.url is a local directory.";
         "ottla.tier.access.key.id" ottla_tier_access_key_id: String = "", Any, ReadOnly, Yes,
             "The S3 access key ID. Used with ottla.tier.credentials=keys.";
         "ottla.tier.secret.access.key" ottla_tier_secret_access_key: Option<Password> = null, Any, ReadOnly, Yes,
@@ -1552,8 +1558,9 @@ settings! {
             "A custom endpoint for obtaining object store credentials. With ottla.tier.credentials=web-identity, this \
              is the token service. With ottla.tier.credentials=instance, it is the instance metadata service.";
         "ottla.tier.copy.compacted" ottla_tier_copy_compacted: bool = "true", Any, ClusterWide, Yes,
-            "Whether compacted topics are copied to tiered storage. The copies are used only to restore a cluster. \
-             Internal topics are always copied.";
+            "Whether compacted topics are backed up to the tiered storage bucket, so that a cluster restore can \
+             recover them. Consumers never read from this backup. Internal topics are backed up regardless of this \
+             setting.";
         "ottla.tier.restore.point.interval.ms" ottla_tier_restore_point_interval_ms: i64 = "300000", AtLeast(1),
             ClusterWide, Yes,
             "The interval at which a restore point (a copy of the cluster metadata) is written to tiered storage, so \
@@ -1563,22 +1570,22 @@ settings! {
              complete.";
         "ottla.tier.take.over" ottla_tier_take_over: i64 = "-1", AtLeast(-1), ClusterWide, Yes,
             "Lets this cluster take over a tiered storage location that another cluster owns. Use this setting only if \
-             the other cluster is permanently shut down. The value is the generation number that identifies the \
-             current owner; the broker logs this number. -1 disables takeover.";
+             the other cluster is permanently shut down. Use the value that `/health/ready` shows on this cluster. -1 \
+             disables takeover.";
     }
     section "Encryption at rest" {
         "ottla.encryption.root.key" ottla_encryption_root_key: Option<Password> = null, Any, ReadOnly, Yes,
-            "Where the node reads the root key for encryption at rest: file:PATH, env:NAME or command:COMMAND. Setting \
-             a root key encrypts the metadata and internal topics. From then on, the node cannot start without the \
-             key. If several keys are supplied, the first is the current key.";
+            "The source of the root key for encryption at rest: file:PATH, env:NAME or command:COMMAND. With a root \
+             key, the node encrypts the cluster metadata and all internal topics, and can never again start without \
+             the key. For key rotation, the source can list several keys, with the current key first.";
         "ottla.encryption.key.ring" ottla_encryption_key_ring: String = "", Any, ReadOnly, Yes,
             "The path to this node's key ring, the file that holds its encryption keys. The key ring is itself \
              encrypted with the root key. The default is `key-ring` in the data directory that holds the metadata. \
              Back up the key ring separately: backups do not include it and cannot be read without it.";
         "ottla.encrypt" ottla_encrypt: bool = "false", Any, ClusterWide, Yes,
-            "Whether topics are encrypted by default. If true, ottla.encrypt=true is saved on each affected topic, so \
-             the topic stays encrypted if you later change the default. Requires ottla.encryption.root.key on every \
-             node.";
+            "Whether topics are encrypted by default. If true, ottla.encrypt=true is set on every new or existing \
+             topic that has no value of its own. These topics stay encrypted if you later change the default. Requires \
+             ottla.encryption.root.key on every node.";
     }
     section "Mirrors" {
         hidden "mirror.metadata.refresh.interval.ms" mirror_metadata_refresh_interval_ms: i64 = "5000", AtLeast(100),
@@ -1603,8 +1610,9 @@ settings! {
             "The external URL of the console behind a reverse proxy, including the path, such as \
              `https://ops.example.com/kafka`.";
         "ottla.console.anonymous.enable" ottla_console_anonymous_enable: bool = "false", Any, ReadOnly, Yes,
-            "Whether the console can run without authentication on any address. If false, it can do so only on a \
-             loopback address or on the address of an unauthenticated Kafka listener.";
+            "Whether to allow an unauthenticated console on every network interface. If false, an unauthenticated \
+             console can bind only to loopback, or to an address where Kafka clients can already connect without \
+             authentication.";
         "ottla.console.session.timeout.ms" ottla_console_session_timeout_ms: i32 = "43200000", AtLeast(1000),
             ReadOnly, Yes,
             "The maximum lifetime of a console login session.";
@@ -1634,8 +1642,9 @@ settings! {
         "ottla.registry.mode.mutability" ottla_registry_mode_mutability: bool = "true", Any, ReadOnly, Yes,
             "Whether the mode of the registry or of a subject can be changed through the /mode endpoint.";
         "ottla.registry.group.id" ottla_registry_group_id: String = "schema-registry", Any, ReadOnly, Yes,
-            "The group ID that an external schema registry, such as Confluent's, uses for leader election. While this \
-             group has members, Ottla's built-in registry is read-only, so that only one registry writes schemas.";
+            "Prevents Ottla's schema registry and an external one, such as Confluent's, from both writing schemas. Set \
+             it to the group ID that the external registry uses for leader election. Ottla's registry is read-only \
+             while that group has members.";
         "ottla.registry.timeout.ms" ottla_registry_timeout_ms: i32 = "10000", AtLeast(1), ReadOnly, Yes,
             "How long a registry request waits for the leader of the schemas topic.";
         "ottla.registry.versions.max" ottla_registry_versions_max: i64 = "1000000", AtLeast(0), ReadOnly, Yes,
@@ -1643,8 +1652,8 @@ settings! {
         "ottla.registry.bytes.max" ottla_registry_bytes_max: i64 = "268435456", AtLeast(0), ReadOnly, Yes,
             "The maximum total size of the registry's schemas and settings. Every node keeps all of them in memory.";
         "ottla.registry.work.steps.max" ottla_registry_work_steps_max: i64 = "20000000", AtLeast(1), ReadOnly, Yes,
-            "The maximum number of processing steps for one operation: parsing a schema, checking its compatibility, \
-             or converting a record. Ten million steps take about one second of CPU time.";
+            "Limits the CPU work of parsing one schema, checking its compatibility, or converting one record to or \
+             from JSON. A value of 10000000 allows about one second of CPU time.";
         "ottla.rest.listener" ottla_rest_listener: String = "", WEB_ADDRESS, ReadOnly, Yes,
             "The address that the REST proxy listens on, typically with port 8082. An empty value disables the proxy.";
         "ottla.rest.consumer.instance.timeout.ms" ottla_rest_consumer_instance_timeout_ms: i32 = "300000", AtLeast(1),
@@ -1660,9 +1669,9 @@ settings! {
             ReadOnly, Yes,
             "The maximum time that a consume request waits for records.";
         "ottla.http.allowed.hosts" ottla_http_allowed_hosts: Vec<String> = "", Any, ReadOnly, Yes,
-            "Additional hostnames that browsers and local clients may use for the console, schema registry and REST \
-             proxy. IP addresses, advertised hostnames and private names (such as `*.local` or `*.internal`) are \
-             always allowed. `*` allows all hostnames.";
+            "Additional hostnames that the console, schema registry and REST proxy accept in the HTTP Host header. IP \
+             addresses, advertised hostnames and names in private domains such as `*.local` or `*.internal` are always \
+             allowed. `*` allows all hostnames.";
         "ottla.http.login.listeners" ottla_http_login_listeners: Vec<String> = "", Any, ReadOnly, Yes,
             "The Kafka listeners whose authentication and TLS settings apply to the console, schema registry and REST \
              proxy. If empty, all client listeners are used.";
@@ -1754,28 +1763,28 @@ settings! {
              the replication factor.",
             from &[("min.insync.replicas", 1)];
         hidden "mirror.replication.throttled.replicas" mirror_replication_throttled_replicas: Vec<String> = "", Any,
-            PerTopic, Ignored("mirror.replication.throttled.rate applies to all partitions"),
-            "The replicas of a mirrored topic that are throttled.";
+            PerTopic, Ignored("replicas cannot be throttled individually; mirror.replication.throttled.rate applies to \
+                all partitions"),
+            "The list of replicas to throttle when this topic is mirrored.";
         hidden "mirror.unclean.leader.election.enable" mirror_unclean_leader_election_enable: bool = "false", Any,
             PerTopic, Yes,
             "Whether a mirror truncates its copy of a partition when the source cluster has lost records. If false, \
              mirroring of the affected partition fails.";
         hidden "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, PerTopic, Yes,
-            "Whether replicas acknowledge records before syncing them to disk, as Kafka does. If true, acknowledged \
-             records can be lost if all replicas crash. Writes in transactions, to compacted topics and to internal \
-             topics are always synced first. Before you enable this setting, upgrade every controller to a version \
-             that supports it.",
+            "Whether replicas acknowledge records without waiting for fsync, as Kafka does. If true, acknowledged \
+             records can be lost if all replicas crash. Transactions, compacted topics and internal topics always wait \
+             for fsync. Before you enable this setting, upgrade every controller to a version that supports it.",
             from &[("ottla.ack.from.memory", 1)];
         hidden "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1),
             PerTopic, Yes,
-            "The maximum decompressed size of a record batch. -1 means 100 times max.message.bytes, but at least 100 \
-             MiB.",
+            "The maximum decompressed size of a record batch. With -1, the limit is 100 MiB or 100 times \
+             max.message.bytes, whichever is larger.",
             from &[("ottla.max.decompressed.batch.bytes", 1)];
         "preallocate" preallocate: bool = "false", Any, PerTopic, Ignored(NO_SEGMENTS),
             "Whether segment files are preallocated to their full size.", from &[("log.preallocate", 1)];
         "remote.copy.lag.bytes" remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), PerTopic, Yes,
-            "How far a record must be behind the end of the log, in bytes, before it is uploaded to tiered storage. -1 \
-             uses local.retention.bytes.",
+            "A record is uploaded to tiered storage once this many bytes have been written to the partition after it. \
+             -1 uses local.retention.bytes.",
             from &[("log.remote.copy.lag.bytes", 1)];
         "remote.copy.lag.ms" remote_copy_lag_ms: i64 = "0", AtLeast(-1), PerTopic, Yes,
             "The age at which records are uploaded to tiered storage. -1 uses local.retention.ms.",
@@ -1794,8 +1803,8 @@ settings! {
             "How long records are retained before they are deleted. -1 means no time limit.",
             from &[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)];
         "segment.bytes" segment_bytes: i32 = "1073741824", AtLeast(1048576), PerTopic,
-            Partly("there are no segment files. Instead, this setting limits the batch size and the amount of recent \
-                    data left uncompacted. It also limits the size of a partition's uploads to tiered storage"),
+            Partly("this setting limits the size of a record batch, of an upload to tiered storage, and of the new \
+                    data that waits for compaction. Ottla has no segment files"),
             "The maximum size of a log segment.", from &[("log.segment.bytes", 1)];
         "segment.index.bytes" segment_index_bytes: i32 = "10485760", AtLeast(4), PerTopic, Partly(SMALL_INDEX),
             "The maximum size of a segment's offset index.", from &[("log.index.size.max.bytes", 1)];
@@ -1803,9 +1812,8 @@ settings! {
             "The maximum random jitter applied to the segment roll time.",
             from &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)];
         "segment.ms" segment_ms: i64 = "604800000", AtLeast(1), PerTopic,
-            Partly("there are no segment files; records expire one offset range at a time, and this setting limits the \
-                    time that a range spans. The setting also limits how long new records wait to be compacted or \
-                    uploaded to tiered storage"),
+            Partly("records written within this period can expire together, like a Kafka segment. New records also \
+                    become eligible for compaction and for upload to tiered storage within this period"),
             "The age at which a log segment is rolled.", from &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)];
         "unclean.leader.election.enable" unclean_leader_election_enable: bool = "false", Any, PerTopic,
             Yes,

@@ -13,7 +13,7 @@ const FOREIGN: [(&str, &str); 12] = [
     ("jmx.", "Ottla does not support JMX; metrics are served over HTTP on ottla.metrics.listener"),
     ("log4j.", "Ottla does not use Log4j; set log levels with the OTTLA_LOG environment variable"),
     ("rsm.config.", OWN_TIER),
-    ("rlmm.config.", "tiered storage metadata is part of the cluster metadata"),
+    ("rlmm.config.", "Ottla needs no remote log metadata manager, because the controllers track tiered data"),
     ("confluent.tier.", OWN_TIER),
     ("security.protocol", "it is a client setting; brokers use listener.security.protocol.map"),
     (
@@ -30,14 +30,14 @@ const FOREIGN: [(&str, &str); 12] = [
 pub fn warning(name: &str, place: &str) -> String {
     let fits = |key: &str| name == key || (key.ends_with('.') && name.starts_with(key));
     if let Some((_, reason)) = FOREIGN.iter().find(|(key, _)| fits(key)) {
-        return format!("`{name}`, set {place}, has no effect: {reason}");
+        return format!("`{name}` (set {place}) has no effect: {reason}");
     }
     if let Some(row) = topic_row(name).filter(|_| nearest(name).is_none()) {
         let default = row.synonyms.first().map(|(key, _)| format!("; on a broker, use `{key}`")).unwrap_or_default();
-        return format!("`{name}`, set {place}, has no effect: it is a topic setting{default}");
+        return format!("`{name}` (set {place}) has no effect: it is a topic setting{default}");
     }
     let guess = nearest(name).map(|known| format!("; did you mean `{known}`?")).unwrap_or_default();
-    format!("`{name}`, set {place}, is not a setting that Ottla recognizes and is ignored{guess}")
+    format!("`{name}` (set {place}) is ignored: it is not a setting in Ottla{guess}")
 }
 
 /// The key that differs from `name` in at most a quarter of its letters, and least of all.

@@ -26,8 +26,8 @@ impl Condition {
         alert: ("OttlaQuorumLost", "1m", "critical"),
         cause: "A majority of voters is down or unreachable from this node. Leaders cannot be elected and topics \
                 cannot be created",
-        solution: "Start the voters listed in `/health/ready`. If their disks are lost, follow \"Lost majority\" in \
-                   docs/operate/operations.md",
+        solution: "Request `/health/ready` to see which controllers are unreachable, and start them. If their disks \
+                   are lost, follow \"Lost majority\" in docs/operate/operations.md",
     };
     pub const REFUSED: Condition = Condition {
         name: "controller_refuses",
@@ -41,7 +41,7 @@ impl Condition {
     };
     pub const OBSERVER: Condition = Condition {
         name: "only_observer",
-        text: "this controller is only an observer",
+        text: "this controller is only an observer and cannot vote",
         sessions_unlogged: 2,
         alert: ("OttlaControllerOnlyObserves", "10m", "warning"),
         cause: "In a dynamic quorum, a controller that is new or has a new disk cannot vote until it is added as a \
@@ -93,8 +93,8 @@ impl Condition {
         text: "a data directory has just recovered from a stall",
         sessions_unlogged: 0,
         alert: ("OttlaDiskOnProbation", "5m", "warning"),
-        cause: "The directory's replicas wait before they rejoin the ISR, so that an unreliable disk does not cause \
-                repeated leader changes. The wait doubles with each stall",
+        cause: "Disk I/O in a data directory stalled and has now recovered. Its replicas rejoin the ISR after a delay, \
+                so that an unreliable disk does not cause repeated leader changes. The delay doubles with each stall",
         solution: "Wait for the replicas to rejoin the ISR. If the disk stalls again, replace it",
     };
     pub const RECORDS_UNREADABLE: Condition = Condition {
@@ -113,8 +113,9 @@ impl Condition {
         text: "the index of a data directory is damaged",
         sessions_unlogged: 0,
         alert: ("OttlaIndexDamaged", "1m", "critical"),
-        cause: "The node restarts automatically to rebuild the damaged index. If the condition persists, either the \
-                disk is too full for the rebuild, or a replica lost its log and has no leader to copy from",
+        cause: "The node restarts automatically to rebuild the damaged index. The rebuild needs free disk space. If it \
+                fails, the affected replicas must be replicated again, and they stay offline while there is no leader \
+                to copy from",
         solution: "Free up disk space, or start the brokers that host the other replicas. See \"Damaged index\" in \
                    docs/operate/disk-faults.md",
     };
@@ -125,16 +126,16 @@ impl Condition {
         alert: ("OttlaReplicaDamaged", "10m", "warning"),
         cause: "A read or a background check found corrupt or missing data. The replica leaves the ISR, fetches the \
                 records from another replica, and rejoins",
-        solution: "Wait for the repair. If it does not finish, check that the disk has free space. If more data is \
-                   damaged later, replace the disk",
+        solution: "Wait for the broker to repair the damaged replica. If the repair does not finish, check that the \
+                   disk has free space. If corruption keeps occurring, replace the disk",
     };
     pub const TASK_PANICKED: Condition = Condition {
         name: "task_panicked",
         text: "a task has panicked",
         sessions_unlogged: 0,
         alert: ("OttlaTaskPanicked", "0m", "warning"),
-        cause: "A bug caused a panic. The node closed the affected connection or restarted the affected task, and is \
-                still running. Only a panic in a critical task terminates the process",
+        cause: "An internal error (a Rust panic) occurred because of a bug in Ottla. The node closed the affected \
+                connection or restarted the affected task, and is still running",
         solution: "Report the bug and include the panic message from standard error. The condition clears after ten \
                    minutes",
     };
@@ -143,8 +144,9 @@ impl Condition {
         text: "log lines are being dropped",
         sessions_unlogged: 0,
         alert: ("OttlaLogBlocked", "5m", "warning"),
-        cause: "Nothing is reading the process's standard output. The node continues to serve requests",
-        solution: "Restart the log collector, or redirect the output to a file",
+        cause: "Ottla is dropping log messages because nothing is reading its standard output. The node continues to \
+                serve requests",
+        solution: "Restart the program that reads Ottla's standard output, or redirect standard output to a file",
     };
     pub const NO_SCRAM_USER: Condition = Condition {
         name: "no_scram_user",
@@ -157,11 +159,11 @@ impl Condition {
     };
     pub const SCRAM_UNUSED: Condition = Condition {
         name: "add_scram_unused",
-        text: "SCRAM users specified at format time do not exist",
+        text: "SCRAM users specified with --add-scram were not created",
         sessions_unlogged: 1,
         alert: ("OttlaFormattedUsersMissing", "5m", "warning"),
-        cause: "A new cluster takes its SCRAM users from the first controller that becomes active. That controller was \
-                formatted without `--add-scram` for the missing users",
+        cause: "The controllers were formatted with different `--add-scram` options. Only the options of the first \
+                active controller take effect",
         solution: "Add the users with `kafka-configs`. If you do not need them, ignore the warning; it clears at the \
                    next restart",
     };
@@ -171,22 +173,23 @@ impl Condition {
         sessions_unlogged: 0,
         alert: ("OttlaMirrorLateRecords", "0m", "critical"),
         cause: "A producer is still writing to the old cluster. Its records are missing from this cluster",
-        solution: "Switch the producer to this cluster. Then copy the missing records, whose offsets `ottla \
-                   cluster-mirrors --describe` lists. Finally, clear the condition by deleting the mirror with \
-                   `--delete`",
+        solution: "Switch the producer to this cluster. Run `ottla cluster-mirrors --describe` to see the offsets of \
+                   the missing records, and copy those records. Then delete the mirror with `--delete` to clear this \
+                   alert",
     };
     pub const MIRROR_FAILED: Condition = Condition {
         name: "mirror_failed",
         text: "a mirrored partition has failed",
         sessions_unlogged: 0,
         alert: ("OttlaMirrorFailed", "0m", "warning"),
-        cause: "Mirroring stopped to avoid losing records, or because the source topic was deleted",
+        cause: "The source topic was deleted, or records would be lost if mirroring continued, for example because the \
+                source's log was truncated",
         solution: "Run `ottla cluster-mirrors --describe --failed` to see what would be lost. To accept the loss and \
                    resume mirroring, use `--recover`",
     };
     pub const MIRROR_SOURCE_SILENT: Condition = Condition {
         name: "mirror_source_silent",
-        text: "a mirror cannot read its source",
+        text: "a mirror cannot read its source cluster",
         sessions_unlogged: 3,
         alert: ("OttlaMirrorSourceSilent", "5m", "warning"),
         cause: "The source is down or unreachable, rejects the mirror's credentials, or denies access to a topic. The \
@@ -197,15 +200,17 @@ impl Condition {
     };
     pub const TIER_OTHER_OWNER: Condition = Condition {
         name: "tier_other_owner",
-        text: "another cluster owns the tiered storage",
+        text: "another cluster owns the tiered storage bucket",
         sessions_unlogged: 0,
         alert: ("OttlaTierOtherOwner", "0m", "critical"),
-        cause: "Only the cluster that owns the bucket can write to it. A cluster that was just restored or cloned, or \
-                that shares its ID with another, may not be the owner. Until this cluster owns the bucket, records \
-                accumulate on its disks",
-        solution: "After a restore or recovery, wait; `/health/ready` shows the progress. If two clusters share the \
-                   bucket, shut one down permanently. To make this cluster the owner, set `ottla.tier.take.over` to \
-                   the generation number that `/health/ready` shows",
+        cause: "Only one cluster, the owner, can write to a tiered storage bucket. This cluster is not the owner, so \
+                its records accumulate on local disks. This can happen after a restore, or when two clusters have the \
+                same cluster ID",
+        solution: "After a restore or recovery, wait for this cluster to take over the bucket. If two clusters share \
+                   the bucket, shut one down permanently. To force a takeover, set `ottla.tier.take.over` to the value \
+                   that `/health/ready` shows the progress. If two clusters share the bucket, shut one down \
+                   permanently. To make this cluster the owner, set `ottla.tier.take.over` to the generation number \
+                   that `/health/ready` shows",
     };
     pub const TIER_FAILS: Condition = Condition {
         name: "tier_fails",
@@ -222,8 +227,8 @@ impl Condition {
         text: "tiered storage uploads are lagging",
         sessions_unlogged: 1,
         alert: ("OttlaTierUploadsLag", "15m", "warning"),
-        cause: "Uploads are overdue by more than ten times `remote.log.manager.task.interval.ms`. The records remain \
-                on local disks and would be missing from a restore",
+        cause: "Uploads to tiered storage are more than ten upload intervals (`remote.log.manager.task.interval.ms`) \
+                late. The records exist only on local disks, so they cannot be restored from the bucket",
         solution: "Uploads normally lag for a while after you enable tiering on a topic with existing records. \
                    Otherwise, check the bucket, the network and `remote.log.manager.copy.max.bytes.per.second`",
     };
@@ -232,8 +237,8 @@ impl Condition {
         text: "the tiered storage restore point is out of date",
         sessions_unlogged: 1,
         alert: ("OttlaTierRestorePointOld", "5m", "warning"),
-        cause: "No restore point (a metadata snapshot in the bucket) has been written for more than three times \
-                `ottla.tier.restore.point.interval.ms`. A restore from the bucket would miss later changes",
+        cause: "The latest restore point (a metadata snapshot in the bucket) is more than three intervals \
+                (`ottla.tier.restore.point.interval.ms`) old. A restore from the bucket would miss later changes",
         solution: "Restore points are written by the live broker with the lowest ID. Check that broker's log for the \
                    cause",
     };
@@ -242,10 +247,11 @@ impl Condition {
         text: "an erasure, re-encryption or key rotation job has not completed",
         sessions_unlogged: 0,
         alert: ("OttlaOrderOpen", "0m", "warning"),
-        cause: "The job has been running for more than a day. The records or old keys that it must remove are still on \
-                a broker or in tiered storage",
-        solution: "Start the broker that the job is waiting for. If that broker will not return, unregister it and \
-                   destroy its disks. If the job is waiting for tiered storage, restore access to the bucket",
+        cause: "An erasure, re-encryption or key rotation job has been running for more than a day. The affected \
+                records or old encryption keys are still on a broker or in tiered storage",
+        solution: "If an erasure or encryption job is waiting for a broker, start that broker. If the broker will not \
+                   return, unregister it and destroy its disks, which may still hold the data. If the job is waiting \
+                   for tiered storage, restore access to the bucket",
     };
 
     /// Every condition: those of the quorum, disks, users, mirrors, the tier and orders, each the gravest first.
@@ -290,13 +296,13 @@ pub fn conditions_markdown() -> String {
 /// It is not a constant of [`Condition`], which is exported.
 pub const MIRROR_INCOMPLETE: Condition = Condition {
     name: "mirror_incomplete",
-    text: "a mirror is missing a topic, group offset or ACL from its source",
+    text: "a mirror is missing a topic, group offset or ACL that exists on the source cluster",
     sessions_unlogged: 3,
     alert: ("OttlaMirrorIncomplete", "5m", "warning"),
     cause: "The mirror could not copy a topic, offset or ACL because of an error or a conflict on this cluster. The \
             missing item blocks a planned cutover, and would be lost in a failover",
-    solution: "Run `ottla cluster-mirrors --describe` to list the missing items and their remedies. To skip an item, \
-               exclude it with `--alter`",
+    solution: "Run `ottla cluster-mirrors --describe` to see which topics, offsets or ACLs were not copied, and how to \
+               fix each one. To skip one, exclude it with `--alter`",
 };
 
 /// [`Condition::ALL`], whose length is exported, and the conditions that came later.
@@ -310,9 +316,10 @@ pub const STATE_LIMITED: Condition = Condition {
     text: "new producers, groups or offsets are rejected",
     sessions_unlogged: 0,
     alert: ("OttlaStateLimited", "5m", "warning"),
-    cause: "Producer state, groups or committed offsets have reached their memory limit. New ones are rejected with \
-            `POLICY_VIOLATION`, but existing ones keep working. The limits, per principal and in total, depend on \
-            `ottla.memory.bytes`",
-    solution: "The broker's log shows which limit was reached, and by which principal. Delete unused groups, fix any \
-               client that keeps creating producers, or increase `ottla.memory.bytes`",
+    cause: "The broker has reached a memory limit for tracking producers, groups or committed offsets. It rejects new \
+            producers, groups or offsets with `POLICY_VIOLATION`; existing ones keep working. There is a limit per \
+            principal and a total limit. Both depend on `ottla.memory.bytes`",
+    solution: "The broker's log shows which memory limit was reached, and by which principal. To free memory, delete \
+               unused groups and make clients reuse their producer instances. To raise the limits, increase \
+               `ottla.memory.bytes`",
 };

@@ -20,7 +20,7 @@ const SECTIONS: &[(&str, &[PanelRow])] = &[
         ("Nodes by health condition", "none", "sum by (condition) (ottla_health_condition{JOB})", "{{condition}}"),
         ("Under-replicated partitions", "none", "kafka_server_replicamanager_underreplicatedpartitions{JOB}",
             "{{instance}}"),
-        ("Catch-up lag (records)", "short", "ottla_catch_up_lag_records{JOB}", "{{instance}}"),
+        ("Out-of-sync replica lag (records)", "short", "ottla_catch_up_lag_records{JOB}", "{{instance}}"),
         ("Safe to stop", "none", "ottla_may_stop{JOB}", "{{instance}}"),
         ("Leader count", "none", "kafka_server_replicamanager_leadercount{JOB}", "{{instance}}"),
         ("Metadata log end offset", "none", "kafka_server_raftmetrics_log_end_offset{JOB}", "{{instance}}"),

@@ -41,9 +41,9 @@ metrics! {
     BYTES_IN Counter "kafka_server_brokertopicmetrics_bytesin_total" ["topic"] "Bytes of record batches appended.";
     BYTES_OUT Counter "kafka_server_brokertopicmetrics_bytesout_total" ["topic"] "Bytes of record batches fetched.";
     PRODUCE_REQUESTS Counter "kafka_server_brokertopicmetrics_totalproducerequests_total" ["topic"]
-        "Produce requests, counted once per partition.";
+        "Produce requests. A request that writes to N partitions counts as N.";
     FETCH_REQUESTS Counter "kafka_server_brokertopicmetrics_totalfetchrequests_total" ["topic"]
-        "Fetch requests, counted once per partition.";
+        "Fetch requests. A request that reads from N partitions counts as N.";
     FAILED_PRODUCE Counter "kafka_server_brokertopicmetrics_failedproducerequests_total" ["topic"]
         "Failed produce requests, counted once per partition.";
     FAILED_FETCH Counter "kafka_server_brokertopicmetrics_failedfetchrequests_total" ["topic"]
@@ -78,7 +78,7 @@ metrics! {
     REPLICATION_OUT Counter "kafka_server_brokertopicmetrics_replicationbytesout_total" []
         "Bytes of record batches sent to followers.";
     FETCHER_MAX_LAG Gauge "kafka_server_replicafetchermanager_maxlag" []
-        "Maximum lag of this broker's follower replicas, in committed records.";
+        "Maximum number of records by which a follower replica on this broker is behind its leader's high watermark.";
     FETCHER_FAILED Gauge "kafka_server_replicafetchermanager_failedpartitionscount" []
         "Follower replicas whose last fetch failed.";
     FETCHER_LAG Gauge "kafka_server_fetcherlagmetrics_consumerlag" ["topic" "partition"]
@@ -127,8 +127,8 @@ metrics! {
     LOG_END Gauge "kafka_log_log_logendoffset" ["topic" "partition"]
         "Log end offset: the offset of the next record to be appended.";
     LOG_SEGMENTS Gauge "kafka_log_log_numlogsegments" ["topic" "partition"]
-        "Number of segments in the log. Ottla has no segment files, so this counts the offset ranges that retention \
-         deletes as a unit.";
+        "Number of offset ranges in the log. An offset range is Ottla's equivalent of a Kafka segment: retention \
+         deletes it as a unit.";
     UNCLAIMED_PARTITIONS Gauge "ottla_unclaimed_partitions" []
         "Partitions that exist on disk but not in the cluster metadata. Their data is kept. See \
          docs/operate/operations.md.";
@@ -145,7 +145,7 @@ metrics! {
     CLEANER_TIME Gauge "kafka_log_logcleaner_max_clean_time_secs" []
         "Duration of the longest compaction in the last cleaner run, in seconds.";
     CLEANER_DELAY Gauge "kafka_log_logcleaner_max_compaction_delay_secs" []
-        "Longest time by which compaction has overrun max.compaction.lag.ms, in seconds.";
+        "Maximum compaction delay beyond max.compaction.lag.ms, in seconds.";
     CLEANER_RECOPY Gauge "kafka_log_logcleaner_cleaner_recopy_percent" []
         "Bytes written by the last compaction, as a percentage of the bytes read.";
     CLEANER_BUFFER Gauge "kafka_log_logcleaner_max_buffer_utilization_percent" []
@@ -162,8 +162,8 @@ metrics! {
     FAILED_LOGINS Counter "kafka_server_socket_server_metrics_failed_authentication_total" ["listener"]
         "Connections that failed the TLS handshake or SASL authentication.";
     CERTIFICATE_EXPIRY Gauge "ottla_certificate_expiry_timestamp_seconds" ["listener" "store"]
-        "Certificate expiry time, as a Unix timestamp. The keystore (`key`) reports the earliest expiry among its \
-         certificates, and the truststore (`trust`) reports the latest.";
+        "Certificate expiry time, as a Unix timestamp. With the label store=key, this is when the first certificate in \
+         the keystore expires. With store=trust, it is when the last certificate in the truststore expires.";
     QUOTA_THROTTLE Gauge "kafka_server_quota_throttle_time" ["resource" "user" "clientId"]
         "Average throttle time of a client that exceeds its quota, in milliseconds. The `user` label is empty for a \
          quota set only by client ID, and `clientId` is empty for a quota set only by user.";
@@ -172,8 +172,8 @@ metrics! {
     QUOTA_TIME Gauge "kafka_server_quota_request_time" ["resource" "user" "clientId"]
         "Time spent on a client's requests, as a percentage of one thread. Reported only while a request quota is set.";
     QUOTA_MUTATIONS Gauge "kafka_server_quota_mutation_rate" ["resource" "user" "clientId"]
-        "Partitions that a client creates or deletes per second. Reported only while a controller mutation quota is \
-         set.";
+        "Rate of partition creations and deletions by a client, per second. Reported only while a controller mutation \
+         quota is set.";
     QUOTA_TOKENS Gauge "kafka_server_quota_tokens" ["resource" "user" "clientId"]
         "Number of partitions that a client can still create or delete before it is throttled.";
     FETCH_SESSIONS Gauge "kafka_server_fetchsessioncache_numincrementalfetchsessions" [] "Fetch sessions.";
@@ -191,7 +191,8 @@ metrics! {
         "A group's lag. For a consumer group, this is the high watermark minus the committed offset. For a share \
          group, it is the number of unprocessed records. Reported by the group coordinator.";
     GROUP_OFFSET_SUM Gauge "kafka_consumergroup_current_offset_sum" ["consumergroup" "topic"]
-        "Sum of a group's offsets over the partitions of a topic. Reported by the group coordinator.";
+        "A group's committed offsets, summed over a topic's partitions. Its rate of increase is the consumption rate. \
+         Reported by the group coordinator.";
     GROUP_LAG_SUM Gauge "kafka_consumergroup_lag_sum" ["consumergroup" "topic"]
         "Sum of a group's lag over the partitions of a topic. Reported by the group coordinator.";
     GROUP_MEMBERS Gauge "kafka_consumergroup_members" ["consumergroup"]
@@ -200,8 +201,8 @@ metrics! {
         "Age of a group's oldest unread record, based on the record's timestamp. The age is 0 if only transaction \
          markers are unread.";
     SHARE_UNDER_WAY Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" ["group" "topic" "partition"]
-        "In-flight records of a share group, counted from the group's start offset to the last delivered record. \
-         Reported by the leader.";
+        "Number of offsets between a share group's start offset and the last record delivered to it. Reported by the \
+         partition leader.";
     SHARE_LOCKED Gauge "ottla_share_locked_records" ["group" "topic" "partition"]
         "Records currently acquired by share group members. Reported by the leader.";
     SHARE_EXPIRED Counter "kafka_server_sharepartitionmetrics_acquisitionlocktimeout_total"
@@ -212,8 +213,9 @@ metrics! {
         "Records delivered to share group members, including redeliveries. The count resets when the leader changes, \
          or when the group resumes after being inactive.";
     SHARE_ARCHIVED Counter "ottla_share_archived_records_total" ["group" "topic" "partition"]
-        "Records that a share group will not deliver again (archived), because they were rejected or reached the \
-         delivery limit. The count resets when the leader changes, or when the group resumes after being inactive.";
+        "Records that a share group archived because they were rejected or reached the delivery limit. Archived \
+         records are not delivered again. The count resets when the partition leader changes or an idle group starts \
+         consuming again.";
     SHARE_ACKNOWLEDGED Counter "kafka_server_sharegroupmetrics_recordacknowledgements_total" ["ackType"]
         "Records acknowledged by share group members, by type: Accept, Release, Reject or Renew.";
     DEAD_LETTERS Counter "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total" ["group"]
@@ -240,13 +242,14 @@ metrics! {
         "Time since a mirror last received metadata from its source cluster. Absent until the source first responds. \
          Reported by the live broker with the lowest ID.";
     MIRROR_LATE Gauge "ottla_mirror_late_records" ["mirror" "stop"]
-        "Records that remain only on a mirror's source cluster after the cutover, measured in offsets. The `stop` \
-         label is the type of cutover: `drained` or `forced`. Reported by the live broker with the lowest ID.";
+        "Number of offsets on a mirror's source cluster that are missing from this cluster after the cutover. The \
+         `stop` label shows how the mirror was stopped: `drained` or `forced`. Reported by the live broker with the \
+         lowest ID.";
     TIER_COPY_BYTES Counter "kafka_server_brokertopicmetrics_remotecopybytes_total" ["topic"]
         "Bytes uploaded to tiered storage. Tiered storage metrics are present only if ottla.tier.url is set.";
     TIER_COPY_REQUESTS Counter "kafka_server_brokertopicmetrics_remotecopyrequests_total" ["topic"]
-        "Uploads of partition data to tiered storage. One request to the bucket can carry the uploads of many \
-         partitions. For the number of billed requests, see `ottla_tier_requests_total`.";
+        "Uploads to tiered storage, counted per partition: an object that holds data from N partitions counts as N. \
+         For the number of billed requests, see `ottla_tier_requests_total`.";
     TIER_COPY_ERRORS Counter "kafka_server_brokertopicmetrics_remotecopyerrors_total" ["topic"]
         "Failed uploads to tiered storage.";
     TIER_FETCH_BYTES Counter "kafka_server_brokertopicmetrics_remotefetchbytes_total" ["topic"]
@@ -260,14 +263,14 @@ metrics! {
     TIER_DELETE_ERRORS Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" ["topic"]
         "Failed requests to delete a partition's oldest records from tiered storage.";
     TIER_START_REQUESTS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstaterequests_total" ["topic"]
-        "Attempts by followers to rebuild a partition's state from tiered storage instead of replicating the tiered \
-         records.";
+        "Attempts by followers to initialize a replica from tiered storage, so that they can skip records that are \
+         already uploaded.";
     TIER_START_ERRORS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstateerrors_total" ["topic"]
         "Failed attempts by followers to rebuild a partition's state from tiered storage.";
     TIER_LAG_BYTES Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"]
         "Bytes not yet uploaded to tiered storage, for partitions led by this broker.";
     TIER_LAG_SEGMENTS Gauge "kafka_server_brokertopicmetrics_remotecopylagsegments" ["topic"]
-        "Segments (offset ranges) not yet uploaded to tiered storage.";
+        "Number of offset ranges (Ottla's equivalent of segments) not yet uploaded to tiered storage.";
     TIER_DELETE_LAG Gauge "kafka_server_brokertopicmetrics_remotedeletelagbytes" []
         "Total size of the objects waiting to be deleted from the bucket, in bytes. Reported by the live broker with \
          the lowest ID.";
@@ -276,9 +279,10 @@ metrics! {
     TIER_SIZE Gauge "kafka_server_brokertopicmetrics_remotelogsizebytes" ["topic"]
         "Bytes in tiered storage, for partitions led by this broker.";
     TIER_RUNS Gauge "kafka_server_brokertopicmetrics_remotelogmetadatacount" ["topic"]
-        "Segments (offset ranges) in tiered storage, for partitions led by this broker.";
+        "Number of offset ranges (Ottla's equivalent of segments) in tiered storage, for partitions led by this \
+         broker.";
     TIER_LAG_TIME Gauge "ottla_tier_upload_lag_seconds" ["topic"]
-        "Time by which the oldest pending upload to tiered storage is overdue.";
+        "Number of seconds since the oldest pending upload to tiered storage became due.";
     TIER_REQUESTS Counter "ottla_tier_requests_total" ["kind"]
         "Requests to the bucket, by kind: put, get, delete, list.";
     TIER_FAILED Counter "ottla_tier_failed_requests_total" [] "Failed requests to the bucket.";
@@ -313,7 +317,7 @@ metrics! {
     TOPIC_LEADER Gauge "kafka_topic_partition_leader" ["topic" "partition"]
         "Broker ID of the leader, or -1 if none. Reported by the active controller.";
     TOPIC_REPLICAS Gauge "kafka_topic_partition_replicas" ["topic" "partition"]
-        "Number of replicas. Reported by the active controller.";
+        "Number of replicas of the partition. Reported by the active controller.";
     TOPIC_ISR Gauge "kafka_topic_partition_in_sync_replica" ["topic" "partition"]
         "Number of in-sync replicas. Reported by the active controller.";
     TOPIC_PREFERRED Gauge "kafka_topic_partition_leader_is_preferred" ["topic" "partition"]
@@ -329,8 +333,8 @@ metrics! {
         "Node ID of the metadata quorum leader, or -1 if none.";
     RAFT_HIGH_WATERMARK Gauge "kafka_server_raftmetrics_high_watermark" [] "High watermark of the metadata log.";
     RAFT_LOG_END Gauge "kafka_server_raftmetrics_log_end_offset" []
-        "End offset of the metadata log on this node. Each uncommitted batch adds only 1, however many records it \
-         contains.";
+        "End offset of the metadata log on this node. Unlike in Kafka, a batch counts as a single offset until it is \
+         committed.";
     RAFT_STATE Gauge "kafka_server_raftmetrics_current_state" ["current_state"]
         "This node's quorum state, given in the label: leader, follower, candidate or observer. The value is always 1.";
     RAFT_VOTE Gauge "kafka_server_raftmetrics_current_vote" []
@@ -338,7 +342,8 @@ metrics! {
     RAFT_VOTERS Gauge "kafka_server_raftmetrics_number_of_voters" []
         "Voters in the metadata quorum. Reported by the active controller.";
     RAFT_OBSERVERS Gauge "kafka_server_raftmetrics_number_of_observers" []
-        "Non-voting nodes that fetched metadata in the last five minutes. Reported by the active controller.";
+        "Observers (nodes that are not voters) that fetched metadata in the last five minutes. Reported by the active \
+         controller.";
     RAFT_APPEND_RATE Gauge "kafka_server_raftmetrics_append_records_rate" []
         "Metadata records appended per second over the last 30 s. Only the active controller reports a nonzero value.";
     RAFT_FETCH_RATE Gauge "kafka_server_raftmetrics_fetch_records_rate" []
@@ -347,14 +352,15 @@ metrics! {
         "Average commit latency of this controller over the last 30 s, in milliseconds; NaN if there were no commits.";
     RAFT_REQUESTS Counter "kafka_server_raftchannelmetrics_request_total" [] "Quorum requests sent by this node.";
     RAFT_RESPONSES Counter "kafka_server_raftchannelmetrics_response_total" []
-        "Quorum responses received by this node.";
+        "Responses that this node received to its Raft (metadata quorum) requests.";
     RAFT_BYTES_OUT Counter "kafka_server_raftchannelmetrics_outgoing_byte_total" []
         "Bytes of quorum requests sent by this node.";
     RAFT_BYTES_IN Counter "kafka_server_raftchannelmetrics_incoming_byte_total" []
         "Bytes of quorum responses received by this node.";
     CONDITION Gauge "ottla_health_condition" ["condition"]
         "1 while a health condition is active, otherwise 0. See docs/operate/troubleshooting.md.";
-    CAUGHT_UP Gauge "ottla_caught_up" [] "1 once this node has caught up after startup. Same as /health/caught-up.";
+    CAUGHT_UP Gauge "ottla_caught_up" [] "1 once this node's replicas have caught up with their leaders after startup, \
+        otherwise 0. Same as /health/caught-up.";
     MAY_STOP Gauge "ottla_may_stop" []
         "1 if this node can be stopped safely. Same as /health/may-stop, but delayed by a few seconds.";
     CATCH_UP_LAG Gauge "ottla_catch_up_lag_records" []
@@ -380,13 +386,14 @@ metrics! {
     FULL_DIRECTORIES Gauge "ottla_full_log_directory_count" []
         "Data directories that reject writes because their free space is below ottla.disk.reserve.bytes.";
     STALLED_DIRECTORIES Gauge "ottla_stalled_log_directory_count" []
-        "Data directories where I/O hangs or fails. Their replicas have left the ISR.";
+        "Number of data directories where I/O hangs or fails. Replicas stored in these directories leave the ISR.";
     DISK_STALLS Counter "ottla_disk_stalls_total" [] "Number of times that I/O in a data directory has stalled.";
     OLDEST_IO Gauge "ottla_disk_oldest_io_seconds" [] "Age of the oldest pending read or write in any data directory.";
     DAMAGED_REPLICAS Gauge "ottla_damaged_replica_count" [] "Replicas on this broker with records that cannot be read.";
     UNREPAIRABLE_REPLICAS Gauge "ottla_unrepairable_replica_count" []
         "Damaged replicas that cannot be repaired because no intact copy of the records was found.";
-    DAMAGED_FILES Gauge "ottla_damaged_file_count" [] "Damaged data files and indexes that have not been replaced yet.";
+    DAMAGED_FILES Gauge "ottla_damaged_file_count" [] "Number of damaged data files and indexes that the broker has \
+        not repaired yet.";
     DAMAGED_FILES_FOUND Counter "ottla_damaged_files_total" [] "Data files that were found damaged or missing.";
     REPAIRED_RANGES Counter "ottla_repaired_ranges_total" []
         "Damaged offset ranges that were replaced with intact copies.";
@@ -395,41 +402,42 @@ metrics! {
     SCRUBBED_BYTES Counter "ottla_scrub_bytes_total" []
         "Bytes read by the scrubber, which checks stored data for corruption in the background.";
     SCRUB_PASSES Counter "ottla_scrub_passes_total" []
-        "Completed background checks (scrubs) of all data directories for corruption.";
+        "Number of completed corruption scans (scrubs). Each scan covers all data directories.";
     PANICS Counter "ottla_panics_total" [] "Panics in any task or thread of this process.";
     DROPPED_LOG_LINES Counter "ottla_dropped_log_lines_total" []
         "Log lines dropped because standard output was blocked.";
     GROUP_COMMITS Counter "ottla_group_commits_total" []
         "Batched disk writes (group commits). Each one writes all pending appends with a single fsync.";
     ARRANGED_BYTES Counter "ottla_arranged_bytes_total" []
-        "Bytes rewritten in the background to speed up reads. Partitions share data files, and the rewrite puts each \
-         partition's batches together.";
+        "Bytes rewritten in the background to store each partition's batches contiguously, which speeds up reads.";
     STORAGE_APPENDED Counter "ottla_storage_appended_bytes_total" []
         "Bytes of batches appended by producers, replication and compaction.";
     STORAGE_WRITTEN Counter "ottla_storage_written_bytes_total" ["stage"]
-        "Bytes written to disk, by stage: value_log (new writes), sealed (long-term data files) or index. Divide the \
-         sum by `ottla_storage_appended_bytes_total` to get the write amplification.";
+        "Bytes written to disk. The `stage` label is `value_log` for the first write of a batch, `sealed` for later \
+         rewrites into data files, or `index` for index updates. Divide the sum by \
+         `ottla_storage_appended_bytes_total` to get the write amplification.";
     STORAGE_UNSEALED Gauge "ottla_storage_unsealed_bytes" []
-        "Bytes of recent writes that are still stored in arrival order, waiting to be regrouped by partition. This \
-         backlog grows when the disk cannot keep up.";
+        "Bytes of newly written data that the broker has not yet sorted by partition on disk. If this backlog keeps \
+         growing, the disk is too slow for the write rate.";
     STORAGE_UNSORTED Gauge "ottla_storage_unsorted_bytes" []
-        "Bytes in data files where the batches of different partitions are still interleaved, because the disk was too \
-         busy to regroup them.";
+        "Bytes in data files that were not sorted by partition because the disk was too busy. Unsorted data is slower \
+         to read.";
     STORAGE_IO_WAIT Counter "ottla_storage_io_wait_milliseconds_total" ["class"]
-        "Time that other disk I/O waited so that producers could write first. The `class` label is `consumer` \
-         (fetches), `reclaim` (freeing space, compaction, uploads) or `optional` (optimizing files for reads, checking \
-         for corruption).";
+        "Time that lower-priority disk I/O spent waiting for producer writes. The `class` label is the delayed work: \
+         `consumer` for fetches; `reclaim` for freeing space, compaction and uploads; `optional` for read optimization \
+         and corruption scans.";
     STORAGE_DEAD Gauge "ottla_storage_dead_bytes" []
         "Bytes of deleted batches that still occupy disk space.";
     STORAGE_FILES Gauge "ottla_storage_files" []
-        "Number of data files, excluding those that hold recent writes.";
+        "Number of data files on this broker. The write-ahead files that first receive new batches are not counted.";
     STORAGE_ROWS_READ Counter "ottla_storage_upkeep_rows_read_total" []
         "Index entries read by background storage maintenance.";
     STORAGE_UPKEEP Gauge "ottla_storage_upkeep_running" []
-        "1 while background storage maintenance is optimizing data files for reads or reclaiming disk space.";
+        "Whether background storage maintenance is running (1) or idle (0). Maintenance optimizes data files for reads \
+         and reclaims disk space.";
     STORAGE_FORMAT Gauge "ottla_storage_format" []
-        "1 while a data directory is still being converted from storage format 1. Otherwise 2, even if the format is \
-         newer than 2.";
+        "Status of the upgrade from storage format 1. The value is 1 while any data directory is being converted, and \
+         2 when all use format 2 or later.";
     BUILD Gauge "ottla_build_info" ["version" "commit"] "Always 1; the labels identify the build.";
     HTTP_REQUESTS Counter "ottla_http_requests_total" ["service" "status"]
         "HTTP responses sent by the schema registry (`registry`) and the REST proxy (`rest`).";

@@ -156,7 +156,7 @@ impl Collector {
         }
         match (services.partitions.log_dirs().offline(), DiskCare(&services.partitions).stalled()) {
             ((offline, all), _) if offline == all => Some(format!("{offline} data directories are offline")),
-            (_, (stalled, online)) if stalled >= online => Some("every data directory is stalled".into()),
+            (_, (stalled, online)) if stalled >= online => Some("disk I/O is stalled in every data directory".into()),
             _ => None,
         }
     }
@@ -176,7 +176,10 @@ impl Collector {
             lines += &format!("{offline} of {all} data directories are offline\n");
         }
         for path in partitions.log_dirs().full() {
-            lines += &format!("records are refused: the disk that holds {} is nearly full\n", path.display());
+            lines += &format!(
+                "records are refused (produce requests fail): the disk that holds {} is nearly full\n",
+                path.display()
+            );
         }
         lines
     }

@@ -46,7 +46,7 @@ pub(super) fn announce(server: &Server, warnings: &[String], data: &[PathBuf], c
                 "metrics on http://{address}/metrics, health checks on /health/{{live,ready,caught-up,may-stop}}"
             )
         }
-        None => tracing::info!("metrics are disabled (ottla.metrics.listener)"),
+        None => tracing::info!("metrics are disabled; to enable them, set ottla.metrics.listener"),
     }
     server.web.announce();
     if config.broker().ottla_sync_before_ack {
@@ -61,7 +61,7 @@ pub(super) fn announce(server: &Server, warnings: &[String], data: &[PathBuf], c
     }
     if config.text("zookeeper.connect").is_some() {
         // What is written for ZooKeeper waits for the line of that time.
-        tracing::info!("[KafkaServer id={}] started (without ZooKeeper, which is not needed)", services.node);
+        tracing::info!("[KafkaServer id={}] started (zookeeper.connect is ignored)", services.node);
     }
     tracing::info!(
         "[KafkaRaftServer nodeId={}] Kafka Server started (ottla {}, cluster {cluster_id}, {} topics, {} ms)",

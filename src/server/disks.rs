@@ -124,7 +124,7 @@ impl Disks {
         let options = dir_options(env, settings);
         // The metadata store is opened beside the first data directory: a start waits for the slower of the two.
         let opening = open_beside(env, &paths[home].join("metadata"), settings.ottla_unclean_start_enable)?;
-        let opened = || opening.recv().map_err(|_| "the metadata store was not opened".to_owned())?;
+        let opened = || opening.recv().map_err(|_| "the thread that opens the metadata store failed".to_owned())?;
         // Records without metadata are taken for a loss, so a new node has its metadata first.
         let early = if is_new_home { Some(opened()?) } else { None };
         let directories = open_records(env, identified, (&options, new.has_peers), ring.as_ref(), &mut lost)?;
@@ -285,7 +285,7 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
             true => {
                 tracing::error!(
                     %failure,
-                    "the metadata is damaged; the node will start with the part that is readable"
+                    "the metadata is damaged; starting anyway, without the metadata that cannot be read"
                 );
                 RocksMetaStore::open_unchecked(&path)
             }
@@ -293,8 +293,8 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
         });
         let store = store.map_err(|failure| {
             format!(
-                "cannot read this node's metadata: {}: {failure}. Nothing was changed. Restore the damaged file from a \
-                 copy, or restore a backup with `ottla restore`. If other controllers have all the metadata, you can \
+                "cannot read this node's metadata in {}: {failure}. Nothing was changed. Restore the damaged file, or \
+                 run `ottla restore` with a backup. If the other controllers are healthy and up to date, you can \
                  instead empty and reformat this directory. {UNCLEAN_START}",
                 path.display()
             )

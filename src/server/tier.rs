@@ -20,7 +20,7 @@ pub(super) async fn start(services: &Arc<Services>, bucket: Option<Bucket>, clus
     if restored::is_single_node_copy(&services.partitions, &services.metadata) {
         let given_up = give_up_claim(services).await;
         given_up
-            .map_err(|error| format!("cannot open tiered storage after a restore from backup: {}", error.message))?;
+            .map_err(|error| format!("failed to initialize tiered storage on this restored node: {}", error.message))?;
     }
     let (env, config, partitions) = (services.env.clone(), services.config.clone(), services.partitions.clone());
     let root = partitions.key_ring().map(|ring| ring.root().clone());

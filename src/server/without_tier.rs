@@ -16,10 +16,11 @@ pub(super) fn check(config: &Config, image: &ClusterImage) -> Result<(), String>
         count => format!(" and {}", counted(count, "other topic")),
     };
     Err(format!(
-        "ottla.tier.url is not set, but tiered storage holds records of {}{others}. Nothing was changed. Restore the \
-         setting. To remove it safely, see docs/operate/tiering.md#disabling-tiered-storage. If the bucket is \
-         permanently lost, start with ottla.unclean.start.enable=true, then set \
-         remote.storage.enable=false,remote.log.delete.on.disable=true on each tiered topic",
+        "ottla.tier.url is not set, but tiered storage holds records of {}{others}. Nothing was changed. Set \
+         ottla.tier.url to its previous value (to turn tiering off, see \
+         docs/operate/tiering.md#disabling-tiered-storage). If the bucket is permanently lost, start with \
+         ottla.unclean.start.enable=true, then set remote.storage.enable=false,remote.log.delete.on.disable=true on \
+         each tiered topic",
         first.name
     ))
 }

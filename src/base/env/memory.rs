@@ -113,7 +113,8 @@ impl Listener for MemoryListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Duplex>, SocketAddr)>> {
         Box::pin(async move {
             let stream = self.0.lock().await.recv().await;
-            let stream = stream.ok_or_else(|| io::Error::other("another process listens here now"))?;
+            let stream =
+                stream.ok_or_else(|| io::Error::other("another process has taken over this listener's port"))?;
             Ok((Box::new(stream) as Box<dyn Duplex>, SocketAddr::from((Ipv4Addr::LOCALHOST, 1))))
         })
     }

@@ -68,7 +68,7 @@ pub fn why_offline(image: &ClusterImage, partition: &PartitionRegistration) -> S
             Some(last) => format!("; last leader: broker {last}"),
             None => String::new(),
         };
-        return format!("no replica is known to have every record{last}");
+        return format!("no replica is known to have every committed record{last}");
     }
     let states: Vec<String> =
         eligible.iter().map(|id| format!("broker {id} {}", state(image, partition, *id))).collect();
@@ -128,7 +128,8 @@ mod tests {
                         1 replica not in sync on broker 3, in partitions led by this broker\n\
                         orders-2 has no leader: broker 3 is fenced\n\
                         orders-3 has no leader: broker 3 is fenced, broker 4 is not registered\n\
-                        orders-4 has no leader: no replica is known to have every record; last leader: broker 3\n";
+                        orders-4 has no leader: no replica is known to have every committed record; \
+                        last leader: broker 3\n";
         assert_eq!(describe(&image, BrokerId(1)), expected);
     }
 

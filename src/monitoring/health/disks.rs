@@ -24,7 +24,7 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
             DirectoryFault::WritesHang => (&Condition::DISK_STALLED, "a write is hanging"),
             DirectoryFault::ReadsHang => (&Condition::DISK_STALLED, "a read is hanging"),
             DirectoryFault::ReadsFail => (&Condition::DISK_STALLED, "reads are failing with I/O errors"),
-            DirectoryFault::MetadataHangs => (&Condition::DISK_STALLED, "a metadata write is hanging"),
+            DirectoryFault::MetadataHangs => (&Condition::DISK_STALLED, "a metadata write is stalled"),
             DirectoryFault::Probation => {
                 (&Condition::DISK_PROBATION, "its replicas will rejoin the ISR within two minutes")
             }
@@ -38,7 +38,7 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
         add(
             &Condition::REPLICA_DAMAGED,
             format!(
-                "damage was found in {}, which the broker will check and replace",
+                "damage was found in {}; the broker will identify the affected records and repair them",
                 counted(damaged_files, "data file")
             ),
         );
@@ -47,7 +47,7 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
         add(&Condition::INDEX_DAMAGED, format!("{}: {why}", path.display()));
     }
     let lost = named(&missing_logs, |partition| {
-        format!("{partition:?} has lost its log, and there is no leader to copy the log from")
+        format!("this broker's replica of {partition:?} has lost its log, and there is no leader to copy it from")
     });
     lost.into_iter().for_each(|line| add(&Condition::INDEX_DAMAGED, line));
     if let Some(panic) = recorded_panics().filter(|panic| services.env.now() < panic.at + PANIC_SHOWN) {
@@ -62,7 +62,7 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
 /// The reason not to stop this node that the ISRs do not show.
 pub(super) fn objection(services: &Services) -> Option<String> {
     let is_needed = DiskCare(&services.partitions).is_repair_source(&services.env);
-    is_needed.then(|| "this node may have the last good copy of records that another broker is repairing".into())
+    is_needed.then(|| "another broker is repairing damaged records, and this node may have the last good copy".into())
 }
 
 fn named<T>(all: &[T], line: impl Fn(&T) -> String) -> Vec<String> {
@@ -75,7 +75,7 @@ fn describe(DamagedReplica { partition, offsets, failure }: &DamagedReplica) -> 
     let Some(failure) = failure else { return place };
     let (topic, index) = (partition.topic(), partition.index());
     if failure.may_have_copy {
-        return format!("{place}: {}. A good copy may still exist", failure.reason);
+        return format!("{place}: {}. An unavailable replica may still have a good copy", failure.reason);
     }
     format!("{place}: {}. To discard them, run: ottla skip-damaged --topic {topic} --partition {index}", failure.reason)
 }

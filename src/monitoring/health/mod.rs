@@ -102,11 +102,13 @@ impl Health {
         let mut found = last.findings.clone();
         if let behind @ 1.. = self.replicas_behind(&image) {
             let (replicas, records) = (counted(behind, "replica"), last.records_behind);
-            let details = format!("{replicas} not in sync, at least {records} records behind");
+            let details = format!("{replicas} not in sync, in total at least {records} records behind");
             found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
         }
         if self.services.env.memory().has_rejected_lately(self.services.env.wall_ms()) {
-            let details = "a memory limit was reached within the last minute; see this node's log".to_owned();
+            let details = "the memory limit for producers, groups or offsets was reached in the last minute; see this \
+                           node's log"
+                .to_owned();
             found.push(HealthFinding { condition: &ottla_metrics::STATE_LIMITED, details });
         }
         found.extend(disks::findings(&self.services));
@@ -225,7 +227,10 @@ impl Health {
                 Ok(vec!["this is the only node: stopping it makes the cluster unavailable".into()])
             }
             0 => Ok(Vec::new()),
-            count => Ok(vec![format!("{} would have too few replicas without this node", counted(count, "partition"))]),
+            count => Ok(vec![format!(
+                "{} would have too few replicas to meet min.insync.replicas without this node",
+                counted(count, "partition")
+            )]),
         }
     }
 

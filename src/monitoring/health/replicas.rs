@@ -49,9 +49,9 @@ impl ReplicaSurvey {
                     endangered += 1;
                     if endangered <= NAMED_MAX {
                         let (name, left) = (&topic.name, counted(left, "in-sync replica"));
-                        survey
-                            .objections
-                            .push(format!("{name}-{index} would have {left}, min.insync.replicas is {min_isr}"));
+                        survey.objections.push(format!(
+                            "without this node, {name}-{index} would have {left}, min.insync.replicas is {min_isr}"
+                        ));
                     }
                 }
             }

@@ -76,20 +76,22 @@ fn late_ms(interval_ms: i64, intervals: i64) -> i64 {
 fn other_owner(image: &ClusterImage, generation: i64) -> String {
     match TierStanding::of(image) {
         TierStanding::Recovered(_) | TierStanding::Rebuilding(_) => {
-            "the list of tiered data is being read from the bucket; tiered topics reject writes until it is loaded"
+            "tiered storage metadata is being loaded from the bucket; tiered topics reject writes until loading \
+             completes"
                 .into()
         }
         TierStanding::Adopted(_) => {
-            "this cluster was restored and is checking whether the original cluster is still using the bucket".into()
+            "this restored cluster will not write to the bucket until it has checked that the original cluster has \
+             stopped using it"
+                .into()
         }
         _ if image.tier.owner.generation == 0 => format!(
-            "the bucket holds data from an earlier cluster (generation {generation}). To recover that data, run `ottla \
-             restore-cluster` on empty data directories. To continue without it, set \
-             ottla.tier.take.over={generation}"
+            "the bucket holds data from an earlier cluster. To recover that data, run `ottla restore-cluster` on empty \
+             data directories. To use the bucket without recovering the data, set ottla.tier.take.over={generation}"
         ),
         _ => {
             format!(
-                "if the cluster that owns the bucket (generation {generation}) is permanently lost, set \
+                "if the cluster that owns the bucket is permanently lost, take over the bucket by setting \
                  ottla.tier.take.over={generation}"
             )
         }
@@ -111,7 +113,7 @@ fn failing(failures: &[(TierWork, TierFailure)], settings: &BrokerSettings, now_
         TierWork::Copy => "uploads",
         TierWork::Fetch | TierWork::Start => "reads",
         TierWork::Delete => "deletions",
-        TierWork::Keep => "restore point uploads or object deletions",
+        TierWork::Keep => "attempts to write restore points or delete objects",
         TierWork::Rewrite => "object rewrites",
         TierWork::Audit => "bucket checks",
     };

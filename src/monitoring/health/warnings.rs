@@ -76,7 +76,7 @@ impl CopyLog {
             self.began.get_or_insert(now);
             self.logged = Some(now);
             let replicas = counted(replicas, "replica");
-            tracing::info!(records_left, fetched_mb, "copying data from the leaders: {replicas}");
+            tracing::info!(records_left, fetched_mb, "copying data from the leaders for {replicas}");
         }
     }
 }
