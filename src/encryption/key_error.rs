@@ -20,7 +20,9 @@ pub enum KeyError {
 impl fmt::Display for KeyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            KeyError::Retired(id) => write!(f, "it is encrypted with key {id:016x}, which was retired"),
+            KeyError::Retired(id) => {
+                write!(f, "the data is encrypted with key {id:016x}, which was retired (permanently destroyed)")
+            }
             KeyError::Unknown(id) => write!(f, "it is encrypted with key {id:016x}, which is not in the key ring"),
             KeyError::OtherRoot { needed, given } => write!(
                 f,

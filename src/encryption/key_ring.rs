@@ -166,7 +166,10 @@ impl KeyRing {
             // Writing over the keys of another process would destroy its data.
             let is_foreign = |stored: &Vec<u8>| stored.last_chunk() != attempted.as_ref() && !contents.covers(stored);
             if place.read()?.as_ref().is_some_and(is_foreign) {
-                let why = format!("{place} was modified by another process. Each node needs its own key ring");
+                let why = format!(
+                    "{place} was modified by another process. Nodes cannot share an encryption key ring file: give \
+                     each node its own"
+                );
                 return Err(KeyError::Unusable(why));
             }
             contents.note.serial += 1;
@@ -213,7 +216,11 @@ impl RingContents {
     }
 
     fn decode(root: &RootKeys, stored: &[u8]) -> Result<RingContents, KeyError> {
-        let other = || KeyError::Unusable("it is not a key ring, or a newer version of Ottla wrote it".into());
+        let other = || {
+            KeyError::Unusable(
+                "the file is not a valid encryption key ring, or was written by a newer version of Ottla".into(),
+            )
+        };
         let (ring, serial) = id_and_serial(stored).ok_or_else(other)?;
         let (head, wrapped) = stored.split_at(HEAD_BYTES);
         let entries = root.decrypt(head, wrapped)?;

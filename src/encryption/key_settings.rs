@@ -72,7 +72,8 @@ impl KeySettings {
         // The ring stays usable under the root key that has just opened it, and a full disk must not stop a start.
         let noted = directories.iter().map(|directory| ring.note().write(directory));
         for error in std::iter::once(ring.rewrap()).chain(noted).filter_map(Result::err) {
-            tracing::warn!(%error, "cannot update the key ring or its marker file in a log directory");
+            tracing::warn!(%error, "cannot update the encryption key ring file or a log directory's \
+                encryption.properties");
         }
         tracing::info!(root_key = root.fingerprint(), key_ring = %path.display(), "encryption at rest is enabled");
         Ok(Some(ring))
@@ -96,17 +97,17 @@ impl KeySettings {
         for (directory, RingNote { ring: id, serial, .. }) in notes {
             let found = match ring.as_ref().map(KeyRing::note) {
                 None => "is missing. Backups do not include the key ring".to_owned(),
-                Some(held) if held.ring != *id => format!("is a different key ring ({})", held.ring),
+                Some(held) if held.ring != *id => format!("is a different key ring with ID {}", held.ring),
                 Some(held) if held.serial >= *serial || self.accepts_older_ring => continue,
                 Some(held) => format!(
-                    "is an older copy (serial {}) and may be missing keys. If no newer copy exists, set \
+                    "is an older copy (revision {}) and may be missing encryption keys. If no newer copy exists, set \
                      ottla.unclean.start.enable=true to start with this copy",
                     held.serial
                 ),
             };
             return Err(KeyError::Unusable(format!(
-                "{} is encrypted with key ring {id} (serial {serial} or higher), but {} {found}. Set \
-                 ottla.encryption.key.ring to the key ring of the node that wrote this directory",
+                "{} requires encryption key ring {id} (revision {serial} or later), but {} {found}. Set \
+                 ottla.encryption.key.ring to the key ring file of the node that wrote this directory",
                 directory.display(),
                 path.display()
             )));
@@ -131,8 +132,8 @@ fn notes_of(directories: &[PathBuf]) -> Result<Vec<(&Path, RingNote)>, KeyError>
 
 fn no_root(directory: &Path, RingNote { ring, root, .. }: &RingNote) -> KeyError {
     KeyError::Unusable(format!(
-        "{} is encrypted, but ottla.encryption.root.key is not set. Set it to the root key for key ring {ring} (last \
-         known key fingerprint: {root})",
+        "{} is encrypted, but ottla.encryption.root.key is not set. Set it to the root key that this node used (last \
+         known fingerprint: {root}; key ring ID: {ring})",
         directory.display()
     ))
 }

@@ -85,7 +85,7 @@ impl RingPlace {
                 replace(&fs::canonicalize(path).unwrap_or_else(|_| path.clone()), ring, 0o600)?;
                 // One failed disk must not stop the others. Its note merely asks for an older serial.
                 for error in directories.iter().filter_map(|directory| note.write(directory).err()) {
-                    tracing::warn!(%error, "cannot update the key ring marker file in a log directory");
+                    tracing::warn!(%error, "cannot update encryption.properties in a log directory");
                 }
             }
             RingPlace::Memory(memory) => *memory.0.lock() = Some(ring.to_vec()),

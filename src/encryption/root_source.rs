@@ -38,7 +38,7 @@ pub(crate) fn read(source: &str) -> Result<Vec<KeyBytes>, KeyError> {
             (format!("the file {path}"), File::open(path).and_then(read_bounded))
         }
         Some(("env", name)) => {
-            let value = std::env::var_os(name).ok_or_else(|| io::Error::other("it is not set"));
+            let value = std::env::var_os(name).ok_or_else(|| io::Error::other("the variable is not set"));
             (format!("the environment variable {name}"), value.map(|value| value.into_encoded_bytes()))
         }
         Some(("command", command)) => ("the command output".to_owned(), run(command, COMMAND_TIMEOUT)),
@@ -54,7 +54,7 @@ pub(crate) fn read(source: &str) -> Result<Vec<KeyBytes>, KeyError> {
 /// The keys in a text: at least one. Blanks or commas separate them, and `#` begins a comment.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyBytes>, String> {
     if bytes.len() as u64 > SOURCE_BYTES_MAX {
-        return Err(format!("is too large to be a list of keys. {HOW}"));
+        return Err(format!("exceeds the 16 KiB size limit for root keys. {HOW}"));
     }
     let text = match bytes.strip_prefix(b"\xff\xfe") {
         // Windows PowerShell's `>` writes UTF-16.

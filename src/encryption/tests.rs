@@ -98,7 +98,10 @@ fn what_is_no_root_key_is_refused_and_never_shown() {
         (file(&[0xf0; 32]), "invalid key"),
         (source("file:/dev/zero"), "too large"),
         (source("file:/no/such/file"), "cannot read the file /no/such/file"),
-        (source("env:OTTLA_NO_SUCH_VARIABLE"), "the environment variable OTTLA_NO_SUCH_VARIABLE: it is not set"),
+        (
+            source("env:OTTLA_NO_SUCH_VARIABLE"),
+            "the environment variable OTTLA_NO_SUCH_VARIABLE: the variable is not set",
+        ),
         (source(&format!("command:echo {BASE64}; exit 3")), "the command failed (exit status: 3)"),
         (source(BASE64), "not the key itself"),
         (source(&format!("env:{BASE64}")), "not the key itself"),

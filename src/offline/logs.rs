@@ -90,7 +90,9 @@ impl LogCheck<'_> {
                     let (epochs, chunks, aborted) = (Epochs::default(), Vec::new(), BTreeMap::new());
                     logs.insert(number, DescribedLog { number, state, name, epochs, chunks, aborted, compacted });
                 }
-                (number, _) => broken.push(format!("the index entry for the state of log {number:?} is malformed")),
+                (number, _) => {
+                    broken.push(format!("the stored state of a partition log is malformed (storage ID {number:?})"))
+                }
             }
             true
         })?;
@@ -129,7 +131,9 @@ impl LogCheck<'_> {
             match (log, state::decode_cleaned(row.value)) {
                 (Some(log), Some(_)) => log.compacted = true,
                 (None, Some(_)) => {}
-                (_, None) => broken.push(format!("the index entry {:?} for compaction progress is malformed", row.key)),
+                (_, None) => {
+                    broken.push(format!("a log's compaction checkpoint is malformed (RocksDB key {:?})", row.key))
+                }
             }
             true
         })?;
@@ -138,7 +142,10 @@ impl LogCheck<'_> {
         if let (Some(next), Some((last, _))) = (next, logs.last_key_value())
             && *last >= next
         {
-            broken.push(format!("the index gives {next} as the next unused log number, but log {last} already exists"));
+            broken.push(format!(
+                "the storage ID counter is too low: the next partition log would get ID {next}, but ID {last} is \
+                 already in use"
+            ));
         }
         for what in broken {
             self.damage(what);
@@ -156,14 +163,17 @@ impl LogCheck<'_> {
         })?;
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Rewritten), &mut |row| {
             if RewriteProgress::decode(row.value).is_none() {
-                broken.push(format!("the index entry {:?} for log rewrite progress is malformed", row.key));
+                broken.push(format!(
+                    "a log's erasure and encryption checkpoint is malformed (RocksDB key {:?})",
+                    row.key
+                ));
             }
             true
         })?;
         self.frozen.scan(Family::State, keys::kind_range(RowKind::Producer), &mut |row| {
             let id = Producers::default().decode_one(row.value);
             if id.ok() != keys::number_of(row.key) {
-                broken.push(format!("the index entry {:?} for producer state is malformed", row.key));
+                broken.push(format!("a log's producer state is malformed (RocksDB key {:?})", row.key));
             }
             true
         })
@@ -308,7 +318,7 @@ impl LogCheck<'_> {
             })?;
         }
         for (number, batches) in left {
-            let what = format!("{batches} leftover batches from log {number}, which no longer exists");
+            let what = format!("{batches} batches remain from a deleted partition log (storage ID {number})");
             self.findings.push(Finding::note(&self.rows, None, what));
         }
         Ok(())
@@ -389,7 +399,9 @@ fn check_frame(bytes: &[u8], base: Offset) -> Result<BatchHeader, String> {
     let header = BatchHeader::parse(bytes).map_err(|error| error.to_string())?;
     if header.base_offset != base || header.size_bytes() != bytes.len() {
         let (offset, size) = (header.base_offset, header.size_bytes());
-        return Err(format!("expected a batch at offset {base}, but found one of {size} bytes at offset {offset}"));
+        return Err(format!(
+            "the batch at offset {base} has an inconsistent header (base offset {offset}, size {size} bytes)"
+        ));
     }
     if !ottla_records::crc_matches(bytes) {
         return Err("batch checksum mismatch".into());
@@ -413,10 +425,18 @@ fn out_of_place(log: &DescribedLog, header: &BatchHeader, next: Option<Offset>) 
             wrong.push(format!("the batch overlaps the previous one, which ends at offset {}", next - 1))
         }
         Some(next) if base > next && base > state.log_start && !log.compacted => {
-            wrong.push(format!("offsets {}..{} before this batch are missing", next.max(state.log_start), base - 1));
+            wrong.push(format!(
+                "the log has a gap before this batch: offsets {} to {} are missing",
+                next.max(state.log_start),
+                base - 1
+            ));
         }
         None if base > state.log_start && !log.compacted => {
-            wrong.push(format!("offsets {}..{} before this batch are missing", state.log_start, base - 1));
+            wrong.push(format!(
+                "the log has a gap before this batch: offsets {} to {} are missing",
+                state.log_start,
+                base - 1
+            ));
         }
         _ => {}
     }

@@ -108,11 +108,15 @@ impl Rescue {
         let mut lines = vec![self.state()];
         if self.request.kind == RescueKind::Rejoin {
             lines.push(format!(
-                "Node {node} will move its metadata aside and fetch a new copy from the other controllers."
+                "Node {node} will keep its old metadata in metadata-before-TIMESTAMP and fetch a new copy from the \
+                 other controllers."
             ));
-            lines.push("Kept: this node's partitions. Topics unknown to the other controllers remain on disk.".into());
-            lines
-                .push("May be lost: records that exist only on this node, in partitions led by another broker.".into());
+            lines.push(
+                "This node keeps its partitions. Topics unknown to the other controllers are not served, but remain on \
+                 disk."
+                    .into(),
+            );
+            lines.push("If another broker leads a partition, records that exist only on this node may be lost.".into());
             return lines.join("\n");
         }
         let [in_sync, behind, missing] = [SurvivingCopy::InSync, SurvivingCopy::Behind, SurvivingCopy::Missing]
@@ -126,20 +130,28 @@ impl Rescue {
         });
         lines.push("Kept:".into());
         let (acls, users) = (image.acls.iter().count(), image.scram_credentials.iter().count());
-        lines.push(format!("  {} topics, their settings, {acls} ACLs, {users} SCRAM credentials", image.topics.len()));
-        lines.push(format!("  {} partitions that are in sync on this node, with all their records", in_sync.len()));
+        lines.push(format!(
+            "  {} topics with their settings, {acls} ACLs and {users} SCRAM credentials",
+            image.topics.len()
+        ));
+        lines.push(format!(
+            "  all records of the {} partitions that have an in-sync replica on this node",
+            in_sync.len()
+        ));
         lines.push("May be lost:".into());
         lines.push(
-            "  metadata changes and records written after this node's last metadata update, even on other brokers"
-                .into(),
+            "  any records and metadata changes that any broker wrote after this node's last metadata update".into(),
         );
         if !behind.is_empty() {
             let fate = match is_alone {
                 true => "these partitions will go online without the missing records",
-                false => "these partitions will wait for an in-sync broker or an unclean leader election",
+                false => {
+                    "these partitions stay offline until an in-sync replica returns or you run an unclean leader \
+                     election"
+                }
             };
             lines.push(format!(
-                "  the newest records of {} partitions that are out of sync on this node; {fate}:",
+                "  the newest records of {} partitions whose replica on this node is out of sync; {fate}:",
                 behind.len()
             ));
             lines.push(format!("    {}", named(image, &behind)));
@@ -148,7 +160,7 @@ impl Rescue {
             let fate = if is_alone {
                 "these partitions will stay offline"
             } else {
-                "these partitions will wait for their brokers"
+                "these partitions stay offline until a broker with a replica returns"
             };
             lines.push(format!("  {} partitions with no replica on this node; {fate}:", missing.len()));
             lines.push(format!("    {}", named(image, &missing)));
@@ -164,8 +176,9 @@ impl Rescue {
         }
         let voters: Vec<i32> = self.stored.voters.iter().map(|(node, _)| *node).collect();
         let (cluster, end) = (&image.cluster_id, image.index.next_offset);
-        let mut state =
-            format!("Node {node} of cluster {cluster}, voters {voters:?}: its metadata ends at offset {end}");
+        let mut state = format!(
+            "Node {node} belongs to cluster {cluster} (voters {voters:?}). The node's metadata ends at offset {end}"
+        );
         let changed_ms = self.stored.entries.iter().rev().find_map(|entry| match entry.payload {
             StoredPayload::Round { wall_ms, .. } => Some(wall_ms),
             StoredPayload::Blank | StoredPayload::Membership(_) => None,
@@ -203,7 +216,10 @@ impl Rescue {
         ottla_metadata::write_only_voter(&*store, &image, self.voter()).map_err(failed)?;
         let in_sync = self.recovery.partitions(&self.stored.image, SurvivingCopy::InSync).into_iter().collect();
         for directory in self.directories.iter().filter(|directory| directory.path.join("records").is_dir()) {
-            progress(&format!("advancing the high watermarks in {}", directory.path.display()));
+            progress(&format!(
+                "marking the records of in-sync replicas as committed in directory {}",
+                directory.path.display()
+            ));
             commit_all(&self.env, directory, &in_sync).map_err(|why| format!("{why}. Run the command again"))?;
         }
         self.finish()
@@ -225,7 +241,10 @@ impl Rescue {
 
     fn next_steps(&self) -> String {
         let joins = match self.request.static_voters.is_empty() {
-            true => "A controller becomes a voter through `kafka-metadata-quorum add-controller` or auto-join.",
+            true => {
+                "To make a controller a voter, run `kafka-metadata-quorum add-controller` or set \
+                 controller.quorum.auto.join.enable=true."
+            }
             false => "A controller listed in controller.quorum.voters becomes a voter automatically.",
         };
         match self.request.kind {
@@ -233,10 +252,10 @@ impl Rescue {
             RescueKind::Rejoin if self.request.is_controller => format!("Done. Start this node. {joins}"),
             RescueKind::Rejoin => "Done. Start this node.".into(),
             RescueKind::OnlyVoter => format!(
-                "Done. Start this node with the same configuration. Then:\n  Format and start the nodes that have new \
-                 disks.\n  On each controller that still has its old disk, run `ottla recover --rejoin`, then start \
-                 the controller.\n{joins}\nConsumer groups and acks=all producers are blocked until \
-                 min.insync.replicas brokers are back."
+                "Done. Next steps:\n  1. Start this node without changing its configuration.\n  2. Format and start \
+                 the nodes that have new disks.\n  3. On each controller that still has its old disk, run `ottla \
+                 recover --rejoin`, then start the controller.\n{joins}\nConsumer groups and acks=all producers are \
+                 blocked until enough brokers are back to satisfy min.insync.replicas."
             ),
         }
     }

@@ -182,7 +182,11 @@ impl<'a> DiskCare<'a> {
             None => return Ok(Vec::new()),
         }
         self.health().work_added.send_replace(());
-        skipped.await.unwrap_or_else(|_| Err("the replica was removed, or another request superseded this one".into()))
+        skipped.await.unwrap_or_else(|_| {
+            Err("the request was cancelled because the replica was removed or a newer request arrived for the same \
+                partition"
+                .into())
+        })
     }
 
     /// Waits until the node has to restart to rebuild a damaged index, and returns the reason.
@@ -196,7 +200,10 @@ impl<'a> DiskCare<'a> {
                 let is_possible = move || DirCare(&of_check).can_read() && DirCare(&of_check).has_room_for_rebuild();
                 if !is_postponed && env.priority_blocking(is_possible).await {
                     log_dirs.is_rebuilding.store(true, Ordering::Relaxed);
-                    return format!("log.dirs: the index of {} is damaged ({why})", directory.path.display());
+                    return format!(
+                        "the RocksDB index in log directory {} is damaged ({why})",
+                        directory.path.display()
+                    );
                 }
             }
             env.sleep(PAUSE).await;

@@ -324,7 +324,7 @@ impl Reconciler {
         settings: &Arc<TopicSettings>,
     ) -> Partition {
         let StoredLogs { log, future, replaced, obsolete, unknown } = self.stored_logs_of(id, registration);
-        destroy(obsolete, "the log was replaced or is an incomplete copy");
+        destroy(obsolete, "the log is left over from a replica move between log directories");
         let assigned = registration.directory(self.partitions.node());
         if log.is_none() && self.set_aside.iter().any(|it| *it == assigned || directory::is_reserved(assigned)) {
             self.missing_logs.insert(id);

@@ -109,7 +109,7 @@ fn report(directory: &DataDir, outcome: Result<(), StorageFailure>) {
     if let Err(failure) = outcome {
         tracing::warn!(
             path = %directory.path.display(), %failure,
-            "cannot store the broker registration, the next startup may assume an unclean shutdown"
+            "cannot save the broker epoch to disk, so the next startup may assume an unclean shutdown"
         );
     }
 }

@@ -204,7 +204,8 @@ impl Repairs {
         if let Some(SkipRequest { is_forced, outcome }) = skip {
             let skipped = match &failure {
                 Some(failure) if failure.may_have_copy && !is_forced => Err(format!(
-                    "a replica may still have these records ({}). Bring that replica online, or use --force",
+                    "the damaged records were not skipped, because another replica may still have an intact copy ({}). \
+                     Bring that replica online, or use --force",
                     failure.reason
                 )),
                 _ => Box::pin(skip_all(&mut job, (&self.brokers(partition.id()), others))).await,
@@ -354,7 +355,7 @@ impl Repairs {
         match self.env.priority_blocking(settle).await {
             Ok(true) => {}
             Ok(false) => self.partitions.log_dirs().set_aside.lock().retain(|id| *id != self.directory.id),
-            Err(error) => tracing::debug!(%error, "cannot delete the damaged records that were moved aside"),
+            Err(error) => tracing::debug!(%error, "cannot delete the damaged-records directory"),
         }
     }
 }

@@ -77,13 +77,16 @@ impl TopicKeys {
         let wanted: Vec<_> = self.missing.iter().map(|(topic, generation)| (*topic, *generation)).collect();
         let failure = self.env.priority_blocking(move || ring.prepare(&wanted)).await.err().map(|why| why.to_string());
         match &failure {
-            None if self.failure.is_some() => tracing::info!("key ring is writable again"),
+            None if self.failure.is_some() => {
+                tracing::info!("the encryption key ring is writable again, so new topics can accept records")
+            }
             Some(reason) if failure != self.failure => {
                 let topics = self.missing.len();
                 tracing::error!(
                     reason,
                     topics,
-                    "cannot write the key ring, rejecting records for topics that have no key yet"
+                    "cannot write the key ring, so topics that have no encryption key yet are rejecting produce \
+                     requests"
                 );
             }
             _ => {}

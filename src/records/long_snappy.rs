@@ -67,7 +67,7 @@ impl<'a> LongSnappy<'a> {
             return Ok(());
         };
         if !(1..=self.decoded.len().min(HISTORY_BYTES)).contains(&distance) {
-            return Err(broken("has an out-of-range copy offset"));
+            return Err(broken("has an invalid back-reference"));
         }
         // A copy may overlap what it writes.
         let (from, end) = (self.decoded.len() - distance, self.decoded.len() + length);

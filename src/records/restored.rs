@@ -98,7 +98,7 @@ fn check_header(header: &BatchHeader, bytes: &[u8]) -> Result<(), BatchError> {
         return Err(BatchError::Record("restored batch has invalid offsets"));
     }
     if header.attributes & !KEPT_ATTRIBUTES != 0 || header.has_producer() {
-        return Err(BatchError::Record("restored batch has a producer ID or is transactional"));
+        return Err(BatchError::Record("a restored batch must not have a producer ID or be transactional"));
     }
     Ok(())
 }

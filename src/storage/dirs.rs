@@ -355,7 +355,7 @@ impl DataDir {
         if IndexLoss::read(&locked.path).is_ok_and(|loss| loss.is_some()) {
             let shown = locked.path.display();
             return Err(format!(
-                "log.dirs: the index of {shown} is being rebuilt. Start the broker to finish the rebuild"
+                "log.dirs: {shown} has an unfinished RocksDB index rebuild. Start the broker to finish the rebuild"
             ));
         }
         DataDir::open_unchecked(env, locked, options)
@@ -373,7 +373,7 @@ impl DataDir {
             engine_options.value_file_bytes_max = engine_options.value_file_bytes_max.min(by_volume);
         }
         let engine = Engine::open(env, &locked.path.join("records"), &engine_options)
-            .map_err(|failure| format!("log.dirs: cannot open the records in {shown}: {failure}"))?;
+            .map_err(|failure| format!("log.dirs: cannot open log directory {shown}: {failure}"))?;
         let holder = Holder::Disk { lock };
         let mut directory = DataDir::over(engine, identity.directory_id, locked.path.clone(), holder, options)?;
         directory.grown_cache_bytes = env.memory().shares().grown_cache_bytes;
@@ -383,7 +383,7 @@ impl DataDir {
     /// Opens a directory on a simulated disk.
     pub fn in_memory(env: &Env, disk: &MemoryDisk, id: KafkaUuid, options: &DirOptions) -> Result<DataDir, String> {
         let engine = Engine::on_disk(env, disk, &options.engine)
-            .map_err(|failure| format!("log.dirs: cannot open the records on a simulated disk: {failure}"))?;
+            .map_err(|failure| format!("log.dirs: cannot open the in-memory log directory: {failure}"))?;
         DataDir::over(engine, id, PathBuf::from("memory"), Holder::Memory(disk.clone()), options)
     }
 
@@ -664,9 +664,13 @@ impl DataDir {
     ) -> Result<PartitionLog, StorageFailure> {
         let mut next = self.next_number.lock();
         let number = *next;
-        *next = number
-            .checked_add(1)
-            .ok_or_else(|| StorageFailure("the data directory has run out of IDs for partition logs".into()))?;
+        *next = number.checked_add(1).ok_or_else(|| {
+            StorageFailure(
+                "cannot create a partition log: this log directory has reached its lifetime limit on the number of \
+                 logs created"
+                    .into(),
+            )
+        })?;
         let mut write = format_row(self.version.load(Ordering::Relaxed), *next);
         let log = create(self.home.clone(), number, &mut write);
         // Submitted under the lock: the row with the larger number must be the later write.

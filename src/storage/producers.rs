@@ -433,7 +433,7 @@ fn decode(mut row: &[u8]) -> Result<(ProducerId, Producer), String> {
     producer.txn_first_offset = (first_offset >= 0).then_some(first_offset);
     let count = row.try_get_u8().map_err(cut)?;
     if usize::from(count) > BATCHES_KEPT {
-        return Err(format!("the entry has too many batches ({count})"));
+        return Err(format!("the producer state entry lists {count} batches, but the maximum is 5"));
     }
     for _ in 0..count {
         producer.batches.push_back(PastBatch {

@@ -170,7 +170,9 @@ pub(crate) fn decode_block(
 
 pub(crate) fn unreadable(place: &Run, why: &str) -> TierError {
     let remedy = "run `ottla tier rebuild` to replace it";
-    TierError::Unreadable(format!("cannot read the index in packs/{:032x}: {why}; {remedy}", { place.pack.0 }))
+    TierError::Unreadable(format!("cannot read the offset index in bucket object packs/{:032x}: {why}; {remedy}", {
+        place.pack.0
+    }))
 }
 
 fn checked<'a>(place: &Run, checksum: u32, stored: &'a [u8]) -> Result<FieldReader<'a>, TierError> {

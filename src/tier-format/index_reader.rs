@@ -243,7 +243,8 @@ fn checked(
     let has_offset = found.as_ref().is_some_and(|(_, runs)| runs[0].from <= query.offset);
     if query.since_ms == WallMillis::MIN && !has_offset {
         let why = format!(
-            "offset {} is not in any tier index. Run `ottla tier rebuild` to search the bucket for it",
+            "offset {} is missing from the tiered storage index. Run `ottla tier rebuild` to rebuild the index from \
+             the objects in the bucket",
             query.offset
         );
         return Err(TierError::Unreadable(why));

@@ -114,7 +114,11 @@ impl TierKeys {
     }
 
     fn needed_root(&self) -> Result<&RootKeys, TierError> {
-        let unset = || TierError::Unreadable("the tier is encrypted, but ottla.encryption.root.key is not set".into());
+        let unset = || {
+            TierError::Unreadable(
+                "the data in tiered storage is encrypted, but ottla.encryption.root.key is not set".into(),
+            )
+        };
         self.root.as_ref().ok_or_else(unset)
     }
 }

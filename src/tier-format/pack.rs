@@ -118,6 +118,8 @@ pub(crate) fn read_table(
     let next = |at: u64, (_, run): &(_, Run)| (u64::from(run.position) == at).then_some(at + u64::from(run.length));
     match runs.iter().try_fold(HEADER_BYTES as u64, next) == Some(position) {
         true => Ok(runs),
-        false => Err(TierError::Unreadable("an object's data does not match its table of contents".to_owned())),
+        false => Err(TierError::Unreadable(
+            "a tiered storage object is corrupt: its data does not match the index at the end of the object".to_owned(),
+        )),
     }
 }

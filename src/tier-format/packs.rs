@@ -63,7 +63,7 @@ impl Packs {
             tracing::warn!(
                 objects,
                 example,
-                "the bucket contains objects under packs/ that are not Ottla data objects, ignoring them"
+                "ignoring objects with unrecognized names under the bucket's packs/ prefix"
             );
         }
         Ok(())

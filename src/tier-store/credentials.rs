@@ -78,8 +78,9 @@ impl GoogleInstance {
         let (head, body) = answer.map_err(|why| why.to_string())?.into_parts();
         let body = body.bytes().await.map_err(|why| why.to_string())?;
         let json: serde_json::Value = serde_json::from_slice(&body).unwrap_or_default();
-        let (bearer, seconds) = (json["access_token"].as_str().zip(json["expires_in"].as_u64()))
-            .ok_or_else(|| format!("HTTP {} response without a token", head.status))?;
+        let (bearer, seconds) = (json["access_token"].as_str().zip(json["expires_in"].as_u64())).ok_or_else(|| {
+            format!("the Google Cloud metadata server returned no access token (HTTP {})", head.status)
+        })?;
         let lasts = Duration::from_secs(seconds.min(TOKEN_SECONDS_MAX).saturating_sub(TOKEN_MARGIN_SECONDS));
         Ok((Arc::new(GcpCredential { bearer: bearer.to_owned() }), self.env.now() + lasts))
     }

@@ -270,7 +270,11 @@ impl Bucket {
     }
 
     fn path_to_change(&self, name: &str) -> Result<String, BucketError> {
-        if self.is_read_only { Err(failed(format!("{self} is opened read-only"))) } else { self.path(name) }
+        if self.is_read_only {
+            Err(failed(format!("cannot write or delete objects because {self} is opened read-only")))
+        } else {
+            self.path(name)
+        }
     }
 
     fn path(&self, name: &str) -> Result<String, BucketError> {

@@ -164,7 +164,7 @@ impl CredentialSource {
             },
             ("container", Cloud::S3) => match optional("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI") {
                 Some(path) if path.starts_with('/') => CredentialSource::Task(path),
-                Some(_) => return Err(lacks("a path in AWS_CONTAINER_CREDENTIALS_RELATIVE_URI")),
+                Some(_) => return Err(lacks("AWS_CONTAINER_CREDENTIALS_RELATIVE_URI to start with a slash")),
                 None => CredentialSource::Pod {
                     url: needed("AWS_CONTAINER_CREDENTIALS_FULL_URI")?,
                     token_file: needed("AWS_CONTAINER_AUTHORIZATION_TOKEN_FILE")?,

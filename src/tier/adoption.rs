@@ -137,9 +137,9 @@ fn log_losses(sources: &AdoptionSources<'_>, wanted: &WantedManifest, missing: &
         tracing::warn!(
             partition,
             offsets,
-            "some records in the backup were not restored because they were deleted later. To recover them, use `ottla \
-             restore-topic --as`. If the bucket still has the records, you can also use `ottla restore-cluster \
-             --restore-point`"
+            "some records in the backup were not restored because they were deleted after the backup was taken. To \
+             recover them into a new topic, use `ottla restore-topic --as NEW_NAME`. If the bucket still has the \
+             records, you can also use `ottla restore-cluster --restore-point`"
         );
     }
 }
@@ -168,8 +168,8 @@ async fn newer_image(
     match parts.packs().read_restore_point(name).await {
         // The packs alone will do, unless there are indexes.
         Err(TierError::Unreadable(why)) if indexes_of(&own.tier).summaries().next().is_none() => {
-            tracing::warn!(%name, why, "cannot read the latest restore point, reading the bucket's data objects \
-                instead");
+            tracing::warn!(%name, why, "the latest restore point (metadata snapshot) is unreadable, so recovery will \
+                scan the objects in the bucket instead");
             Ok(None)
         }
         point => Ok(Some(point?.image)),

@@ -23,9 +23,9 @@ const QUICK_LISTING: Duration = Duration::from_secs(5);
 /// The most unknown packs that are remembered, and that an error names.
 const UNKNOWN_MAX: usize = 1_000_000;
 const NAMES_MAX: usize = 20;
-const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket. The broker log of the last \
-    recovery or tier rebuild lists these offsets. Restore the objects and run `ottla tier rebuild`, or delete the \
-    affected records";
+const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket. The broker logged these \
+    offsets during the last recovery or `ottla tier rebuild`. Restore the objects and run `ottla tier rebuild`, or \
+    delete the affected records";
 
 /// What the last listing found.
 struct BucketListing {
@@ -108,7 +108,7 @@ impl BucketListing {
             live.into_iter().zip(is_seen).filter(|(_, is_seen)| !is_seen).map(|it| it.0).collect();
         if unknown.len() == UNKNOWN_MAX {
             return Err(TierError::Unreadable(format!(
-                "the bucket contains {UNKNOWN_MAX} or more data objects from another cluster"
+                "cannot audit the bucket: it contains too many objects from another cluster (at least {UNKNOWN_MAX})"
             )));
         }
         if !missing.is_empty() || !unknown.is_empty() {
@@ -125,20 +125,24 @@ impl BucketListing {
         }
         if let Some((id, ..)) = unknown.first() {
             let (objects, example) = (unknown.len(), format!("{:032x}", { id.0 }));
-            tracing::warn!(objects, example, "the bucket contains data objects unknown to this cluster, ignoring them");
+            tracing::warn!(
+                objects,
+                example,
+                "ignoring objects in the bucket that are not listed in this cluster's metadata"
+            );
         }
         let missing = missing.first().map(|example| {
             tracing::error!(
                 objects = missing.len(),
-                "objects that contain retained records are missing from the bucket"
+                "objects are missing from the bucket although their records have not expired or been deleted"
             );
             if *example == short(MISSING_PACK) {
                 return TierError::Unreadable(MISSING_OFFSETS.into());
             }
             TierError::Unreadable(format!(
-                "the bucket is missing {} with retained records, such as packs/*{example:016x}. Restore the objects \
-                 and check the bucket's lifecycle rules. If you cannot restore them, run `ottla tier rebuild` or \
-                 delete the affected records",
+                "the bucket is missing {} (for example, packs/*{example:016x}) whose records have not expired. Restore \
+                 the objects and check the bucket's lifecycle rules. If you cannot restore them, run `ottla tier \
+                 rebuild` or delete the affected records",
                 counted(missing.len(), "data object")
             ))
         });
@@ -169,8 +173,8 @@ impl BucketListing {
             return Ok(());
         }
         Err(TierError::Unavailable(format!(
-            "job {job} is blocked by objects in the bucket that may contain the topic's records. This cluster does not \
-             track them; they may be left over from a restore. Delete these objects: {}",
+            "job {job} is blocked by objects that this cluster does not track, possibly left over from a restore. \
+             These objects may contain the topic's records. Delete the following objects from the bucket: {}",
             holding.join(", ")
         )))
     }

@@ -64,8 +64,8 @@ impl Indexer {
         let (kept, indexes) = (setting.max(2 * logs), indexes_of(&image.tier));
         if runs > UNINDEXED_RUNS_MAX && !has_indexes(&image) {
             return Err(TierError::Unavailable(format!(
-                "the cluster metadata has too many entries for tiered data ({runs}). Run `ottla upgrade finalize` so \
-                 that Ottla can move these entries to the bucket"
+                "the cluster metadata tracks too many tiered offset ranges ({runs}). Run `ottla upgrade finalize` to \
+                 enable the feature that indexes these ranges in the bucket instead"
             )));
         }
         if runs <= kept + kept / EXCESS_SHARE

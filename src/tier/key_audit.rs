@@ -23,12 +23,16 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
         }
         if !keys.put_again(id).await? {
             failure = Some(TierError::Unreadable(format!(
-                "the encryption key keys/{id:016x} is missing from the bucket, and this broker has no cached copy. \
-                 Records encrypted with this key cannot be read. Restore the object and check the bucket's lifecycle \
-                 rules"
+                "object keys/{id:016x} is missing from the bucket. It holds an encryption key, and this broker has no \
+                 cached copy, so records encrypted with that key cannot be read. Restore the object and check the \
+                 bucket's lifecycle rules"
             )));
         } else if is_needed(&parts.metadata.image(), id) {
-            tracing::warn!(key = format!("{id:016x}"), "restored an encryption key that was missing from the bucket");
+            tracing::warn!(
+                key = format!("{id:016x}"),
+                "an encryption key object was missing from the bucket and has been uploaded again from this broker's \
+                 cache"
+            );
         } else {
             keys.delete(id).await?;
         }

@@ -93,7 +93,11 @@ impl Ownership {
                 (_, ClaimStep::Stop) => return Err(self.stay_read_only(parts, before, found.0).await?),
             }
         }
-        Err(TierError::Unavailable("cannot take ownership of the bucket because its owner keeps changing".to_owned()))
+        Err(TierError::Unavailable(
+            "cannot take ownership of tiered storage because the ownership record in the bucket keeps changing. Check \
+             whether another cluster uses the same bucket"
+                .to_owned(),
+        ))
     }
 
     fn next_claim(&mut self, parts: &TierParts, before: TierOwner, found: (i64, KafkaUuid)) -> TierOwner {
@@ -131,7 +135,7 @@ impl Ownership {
     ) -> Result<(), TierError> {
         let after = self.next_claim(parts, before, found);
         parts.change_manifest(ManifestChange::Standing { before, after, standing: TierStanding::Owner }).await?;
-        tracing::info!(generation = after.generation, "this cluster has taken ownership of the tier");
+        tracing::info!(generation = after.generation, "this cluster has taken ownership of the tiered storage bucket");
         Ok(())
     }
 
@@ -146,7 +150,9 @@ impl Ownership {
     ) -> Result<(), TierError> {
         let before = image.tier.owner;
         if newest_point(parts).await?.map_or(0, |(_, written_ms)| written_ms) != point_ms {
-            tracing::warn!("another cluster is writing to the tier, opening it read-only");
+            tracing::warn!(
+                "tiered storage is now read-only for this cluster because another cluster is writing to the bucket"
+            );
             let standing = TierStanding::ReadOnly;
             return parts.change_manifest(ManifestChange::Standing { before, after: before, standing }).await;
         }
@@ -159,8 +165,9 @@ impl Ownership {
             return self.start_history(parts, before, found).await;
         }
         Err(TierError::Unavailable(format!(
-            "uploads are paused for another {} after a restore or recovery, in case the original cluster is still \
-             writing to {}. If the original cluster is permanently lost, set ottla.tier.take.over={} to skip the wait",
+            "uploads are paused for another {}. After a restore or recovery, Ottla waits to confirm that the original \
+             cluster no longer writes to {}. If the original cluster is permanently lost, set ottla.tier.take.over={} \
+             to skip the wait",
             time_span(left_ms),
             parts.tier.bucket(),
             found.0
@@ -197,7 +204,8 @@ impl PlaceCheck {
         let claim = parts.metadata.image().tier.owner;
         if let Some(other) = claim.other {
             return Err(TierError::Unavailable(format!(
-                "the tier is read-only: another cluster owns it (generation {other})"
+                "tiered storage is read-only because another cluster has taken ownership of the bucket (ownership \
+                 generation {other})"
             )));
         }
         if self.checked != Some(claim.token) && has_claim(parts, &claim).await? && !is_past_state(parts, false).await? {
@@ -260,8 +268,8 @@ async fn has_claim(parts: &TierParts, claim: &TierOwner) -> Result<bool, TierErr
         return Ok(false);
     }
     Err(TierError::Unavailable(format!(
-        "{} does not contain this cluster's ownership marker (owner/{:010}): ottla.tier.url must point to the same \
-         location on every node",
+        "this node may be using the wrong bucket: {} does not contain the object owner/{:010} that this cluster wrote. \
+         ottla.tier.url must point to the same location on every node",
         parts.tier.bucket(),
         claim.generation
     )))
@@ -288,8 +296,8 @@ fn lost(parts: &TierParts, claimed: i64, found: i64) -> String {
     let place = parts.tier.bucket();
     let cause = match (found < claimed, claimed) {
         (true, _) => format!(
-            "{place} does not contain this cluster's ownership marker (owner/{claimed:010}); check ottla.tier.url. To \
-             use this location from now on"
+            "{place} does not contain the object owner/{claimed:010} that this cluster wrote. The location may be \
+             wrong, so check ottla.tier.url. To use this location from now on"
         ),
         (false, 0) => format!(
             "{place} contains data from an earlier cluster with the same ID. To recover that data, stop this cluster \
@@ -300,7 +308,10 @@ fn lost(parts: &TierParts, claimed: i64, found: i64) -> String {
              permanently lost"
         ),
     };
-    format!("uploads and deletions are paused because {cause}, set ottla.tier.take.over={found}")
+    format!(
+        "uploads and deletions are paused because {cause}, set ottla.tier.take.over={found} to make this cluster the \
+         owner of the bucket"
+    )
 }
 
 #[cfg(test)]

@@ -269,9 +269,9 @@ impl UploadJob {
 fn missing_range(partition: &Partition) -> Option<TierError> {
     let missing = ottla_partitions::missing_offsets(partition)?;
     Some(TierError::Unreadable(format!(
-        "offsets {} to {} of {partition:?} are in neither the tier nor the local log. This gap blocks further uploads. \
-         Run `ottla tier rebuild` to search the bucket for the missing offsets, or discard them with \
-         kafka-delete-records.sh",
+        "offsets {} to {} of {partition:?} are missing from both tiered storage and the local log. This gap blocks \
+         further uploads. Run `ottla tier rebuild` to search the bucket for the records, or use \
+         kafka-delete-records.sh to advance the log start offset past the gap",
         missing.start,
         missing.end - 1
     )))

@@ -48,9 +48,10 @@ pub(super) async fn check_packs(env: &Env, packs: &Packs, image: &ClusterImage) 
     }
     if !needed.missing.is_empty() {
         return Err(format!(
-            "the bucket is missing {} with records of {}. Put the objects back (unless an erasure deleted them), or \
-             use --skip-topic to restore the topic empty. If you restore a tiered topic without them, consumers stop \
-             at the gap until you delete all records up to the end of the gap",
+            "the bucket is missing {} with records of {}. Restore the objects, unless an erasure job deleted them. \
+             Alternatively, use --skip-topic to restore an affected topic without its records. In a tiered topic, \
+             missing objects leave an offset gap that blocks consumers until you advance the log start offset past the \
+             gap",
             counted(needed.missing.len(), "data object"),
             Vec::from_iter(needed.topics).join(", ")
         ));

@@ -28,9 +28,10 @@ const RETRY_PAUSES_S: [u64; 4] = [1, 2, 5, 15];
 /// Records in one batch of corrections.
 const CORRECTIONS_MAX: usize = 1000;
 
-const IF_REPLACED: &str = "The restored cluster may have replaced this object. If that cluster is already running, \
-    empty this node's data directories and run `ottla storage format`. The node will then replicate from the other \
-    brokers. Otherwise, use --skip-topic to restore the topic empty";
+const IF_REPLACED: &str = "If other nodes of the restored cluster are already running, they may have replaced this \
+    object. In that case, empty this node's data directories and run `ottla storage format`, so that the node \
+    replicates from the other brokers. If no node is running, use --skip-topic to restore the topic without its \
+    records";
 
 /// The load of one replica.
 pub(super) struct LogLoad<'a> {

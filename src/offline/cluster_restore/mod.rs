@@ -89,8 +89,8 @@ impl<'a> ClusterRestore<'a> {
             Some(open) if point.is_some() && points::chosen(&packs, point).await.is_ok_and(|it| it != open.point) => {
                 let (begun, new) = (open.plan.owner.generation, format!("--generation {next}"));
                 return Err(format!(
-                    "the restore in progress (generation {begun}) uses a different restore point; use {new} to start a \
-                     new restore"
+                    "the restore point that you specified differs from the one used by unfinished restore number \
+                     {begun}. Use {new} to start a new restore"
                 ));
             }
             Some(open) => (open.point, Some(open.plan)),
@@ -142,7 +142,7 @@ impl<'a> ClusterRestore<'a> {
         targets.finish()?;
         let left = self.plan.finish(&self.packs, self.transfer.node()).await;
         let left = left.map_err(|why| {
-            format!("this node is restored, but its completion could not be recorded in the bucket: {why}")
+            format!("the restore completed on this node, but could not be marked as complete in the bucket: {why}")
         })?;
         Ok((self.statement(), self.next_steps(&left)))
     }
@@ -212,7 +212,10 @@ async fn find_cluster(env: &Env, transfer: &Transfer<'_>, choices: &RestoreChoic
     }
     let whose = choices.cluster_id.as_ref().map_or("any cluster".to_owned(), |id| format!("cluster {id}"));
     let none = || {
-        format!("{bucket} has no restore point for {whose}. Set ottla.tier.url to the value that the lost cluster used")
+        format!(
+            "no restore point found in {bucket} for {whose}. Set ottla.tier.url to the URL that the original cluster \
+             used"
+        )
     };
     found.pop().map(|(_, packs)| packs).ok_or_else(none)
 }
@@ -228,7 +231,8 @@ fn joined(
     let Some(open) = open.filter(|_| choices.generation != Some(next)) else {
         return match choices.generation.filter(|asked| *asked != next) {
             Some(asked) => Err(format!(
-                "--generation {asked}: no such restore is in progress. To start a new restore, use --generation {next}"
+                "--generation {asked}: no restore with this number is in progress. To start a new restore, use \
+                 --generation {next}"
             )),
             None => Ok(None),
         };
@@ -238,7 +242,7 @@ fn joined(
     let doubt = match choices.generation {
         Some(asked) if asked != generation => Some(format!("--generation is {asked}")),
         _ if !choices.skipped.is_subset(&open.plan.skipped) => {
-            Some("that restore includes a topic that you listed in --skip-topic".to_owned())
+            Some("the restore in progress was started without one of your --skip-topic options".to_owned())
         }
         Some(_) if has_brokers => None,
         _ => open.doubt(node, &choices.brokers, now_ms),
@@ -249,8 +253,9 @@ fn joined(
     }
     doubt.map_or(Ok(Some(open)), |why| {
         Err(format!(
-            "found an unfinished restore (generation {generation}), but {why}. Nothing was changed. To join that \
-             restore, use --generation {generation}. To start a new restore, use --generation {next} on all nodes"
+            "the bucket has an unfinished restore (number {generation}), but {why}. Nothing was changed. To continue \
+             that restore on this node, use --generation {generation}. To start a new restore, use --generation {next} \
+             on all nodes"
         ))
     })
 }
@@ -270,17 +275,18 @@ fn new_plan(
         true if old.len() <= 1 => BTreeSet::from([node]),
         true => {
             return Err(format!(
-                "the lost cluster had brokers {}, but the configuration lists only this node. List the new cluster's \
-                 brokers with --brokers. For a single broker, use --brokers {node}",
+                "the original cluster had brokers {}, but this configuration is for a single node. To restore to one \
+                 broker, use --brokers {node}. To restore to several, list their IDs with --brokers",
                 id_list(&old)
             ));
         }
     };
     let named = config.voters().into_iter().chain(config.initial_controllers()).map(|(id, ..)| BrokerId(id));
     let controllers: Vec<BrokerId> = config.has_role("controller").then_some(node).into_iter().chain(named).collect();
-    let voter = *controllers
-        .first()
-        .ok_or("cannot determine a controller's node ID from this node's configuration. Restore a controller first")?;
+    let voter = *controllers.first().ok_or(
+        "this node's configuration does not specify a controller's node ID. Restore a controller first, so that this \
+         node can read the ID from the bucket",
+    )?;
     let nodes = brokers.iter().copied().chain(controllers).collect();
     if let Some(name) = choices.skipped.iter().find(|name| image.topics.by_name(name).is_none()) {
         return Err(format!("--skip-topic {name}: the restore point has no such topic"));
@@ -293,18 +299,20 @@ fn check_node(transfer: &Transfer<'_>, plan: &RestorePlan, image: &ClusterImage)
     if config.has_role("broker") != plan.brokers.contains(&node) || plan.brokers.is_empty() {
         let is = if config.has_role("broker") { "a" } else { "not a" };
         return Err(format!(
-            "node {node} is {is} broker, but the restore is for brokers {brokers}. List the node.id of every broker in \
-             the new cluster, such as --brokers 1,2,3"
+            "the broker list for this restore ({brokers}) does not match the roles of node {node}, which is {is} \
+             broker. List the node.id of every broker in the new cluster, such as --brokers 1,2,3"
         ));
     }
     if !plan.nodes.contains(&node) {
         return Err(format!(
-            "node {node} does not need a restore: run `ottla storage format` so that it can join the restored cluster"
+            "node {node} is not part of this restore. To add it to the restored cluster as an empty node, run `ottla \
+             storage format`"
         ));
     }
     if node == plan.voter && !config.has_role("controller") {
         return Err(format!(
-            "process.roles: node {node} must be a controller, because it receives the cluster metadata"
+            "process.roles must include controller, because this restore makes node {node} the first voter of the \
+             controller quorum"
         ));
     }
     let is_unknown = |(name, level): &(&str, i16)| transfer.supported.get(*name).is_none_or(|(_, max)| level > max);

@@ -57,17 +57,21 @@ impl OpenRestore {
             let is_sound = plan.owner.generation == generation && !plan.brokers.is_empty();
             is_sound.then(|| OpenRestore { plan, point: bytes.slice(length + 1..), done })
         };
-        let open =
-            read().ok_or_else(|| format!("{name} in the bucket is corrupt. Delete it to start a new restore"))?;
+        let open = read().ok_or_else(|| {
+            format!(
+                "the saved plan of an earlier restore is corrupt. Delete {name} from the bucket, then start a new \
+                 restore"
+            )
+        })?;
         Ok(Some(open).filter(|open| !open.plan.nodes.is_subset(&open.done)))
     }
 
     /// Why `node` must not join unasked; `brokers` are those of its command line.
     pub(super) fn doubt(&self, node: BrokerId, brokers: &BTreeSet<BrokerId>, now_ms: WallMillis) -> Option<String> {
         if !brokers.is_empty() && *brokers != self.plan.brokers {
-            Some(format!("that restore is for brokers {}", id_list(&self.plan.brokers)))
+            Some(format!("the restore in progress uses a different broker list ({})", id_list(&self.plan.brokers)))
         } else if !self.plan.nodes.contains(&node) {
-            Some(format!("that restore is for nodes {}", id_list(&self.plan.nodes)))
+            Some(format!("the restore in progress includes only nodes {}", id_list(&self.plan.nodes)))
         } else if self.done.contains(&node) {
             Some(format!("node {node} has already been restored"))
         } else {
@@ -97,8 +101,8 @@ impl RestorePlan {
         if newest == generation && holder != token {
             let next = generation.saturating_add(1);
             return Err(format!(
-                "a running cluster has taken ownership of the bucket (generation {generation}). Stop that cluster, \
-                 then run this command again with --generation {next}"
+                "a running cluster has taken ownership of the bucket during restore number {generation}. Stop that \
+                 cluster, then start a new restore with --generation {next}"
             ));
         }
         Ok(())

@@ -17,14 +17,17 @@ const NAMED_MAX: usize = 12;
 
 const MISSING: &str = "\
 Missing:
-  records at or after the end offsets shown above. New records will reuse those offsets
+  records at or after the end offsets shown above
   changes after the restore point to topics, settings, users, ACLs and committed offsets
-  erasures made after the restore point. Run those erasures again
-  possibly parts of committed transactions, because each partition ends at a different point in time.
-    No transaction stays open. Restart transactional producers
-  committed offsets beyond a partition's end offset. The affected groups resume at the end offset.
-    Other groups may consume some records again
-  passwords and private keys in dynamic broker settings and in mirrors, if the cluster had no root key";
+  erasures made after the restore point
+  passwords and private keys in dynamic broker settings and in mirrors, if the cluster had no root key
+After the restore:
+  Run the missing erasures again.
+  Restart transactional producers, because the restore ends all open transactions.
+  Each partition ends at a different point in time, so parts of committed transactions may be missing.
+  New records reuse the offsets of the missing records.
+  A group whose committed offset is beyond a partition's end offset resumes at the end offset.
+  Other groups may consume some records again.";
 
 /// The outcome of a restore for the whole cluster.
 #[derive(Debug, Serialize)]
@@ -115,7 +118,7 @@ impl fmt::Display for RestoreStatement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let RestoreStatement { cluster_id, generation, topics, .. } = self;
         let brokers = self.brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        writeln!(f, "Cluster {}, generation {generation}, on brokers {brokers}.", printable(cluster_id))?;
+        writeln!(f, "Restore number {generation} places cluster {} on brokers {brokers}.", printable(cluster_id))?;
         writeln!(f, "Restored as of {}:", timestamp_text(self.restore_point_ms))?;
         let (acls, users) = (counted(self.acls, "ACL"), counted(self.scram_credentials, "SCRAM credential"));
         let (count, jobs) = (counted(topics.len(), "topic"), counted(self.orders, "job"));

@@ -72,8 +72,8 @@ impl ExpiringRecords {
         let sentence = |((topic, group), (unread, limits)): (_, (i64, RetentionForecast))| {
             format!(
                 "WARNING: retention will delete {} in topic {topic} that group {group} has not consumed. To keep these \
-                 records, start the broker with --override log.initial.task.delay.ms=3600000, which delays retention \
-                 by an hour. Then set {} on the topic",
+                 records, set {} on the topic before the first retention check. To postpone that check by an hour, \
+                 start the broker with --override log.initial.task.delay.ms=3600000",
                 counted(unread, "record"),
                 limits.remedy()
             )

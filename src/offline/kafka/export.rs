@@ -96,7 +96,9 @@ fn check_settings(transfer: &Transfer<'_>) -> Result<(), String> {
     transfer.check_roles()?;
     let voters = transfer.config.voters();
     if transfer.targets().len() != 1 {
-        return Err("log.dirs: an export writes to a single directory. Specify it with --data-dir".into());
+        return Err("an export requires exactly one output directory. Specify it with --data-dir, which overrides \
+            log.dirs"
+            .into());
     }
     if voters.len() > 1 {
         return Err(
@@ -106,8 +108,8 @@ fn check_settings(transfer: &Transfer<'_>) -> Result<(), String> {
         );
     }
     if voters.is_empty() && transfer.endpoints.is_empty() {
-        return Err("the configuration defines no controller. Specify the configuration file that Kafka will use: \
-                    --config server.properties"
+        return Err("the export needs Kafka's controller settings, but the configuration has none. Specify Kafka's \
+            configuration file with --config server.properties"
             .into());
     }
     Ok(())
@@ -140,9 +142,9 @@ fn refuse_tiered(source: &ClusterImage, logs: &BTreeMap<TopicIdPartition, Source
         return Ok(());
     }
     Err(format!(
-        "some records of {} exist only in tiered storage, which Kafka cannot read. Start the cluster and set \
-         ottla.tier.fetch.back=true on these topics to download the records. Then wait until `ottla status` shows no \
-         tiered data for the topics",
+        "cannot export topics {}: some of their records exist only in tiered storage, which Kafka cannot read. To \
+         download the records to local disk, start the cluster and set ottla.tier.fetch.back=true on these topics. \
+         Then wait until `ottla status` shows no tiered data for them",
         listed(&names)
     ))
 }
@@ -215,7 +217,7 @@ impl SourceDir {
         let identity = Identity::read(&lock.path)?.ok_or("meta.properties is missing")?;
         let (records, mut findings) = (lock.path.join("records"), Vec::new());
         if !records.is_dir() {
-            return Err("not an Ottla data directory (the records subdirectory is missing)".into());
+            return Err("not an Ottla data directory (it has no records/ subdirectory)".into());
         }
         let stored = directory::metadata(&lock.path, ring.as_ref(), &mut findings)?;
         let frozen = Frozen::open(&records, false, &mut findings).map_err(|failure| failure.0)?;
@@ -300,8 +302,8 @@ impl SourceLog<'_> {
     fn damaged(&self, what: &str) -> String {
         let path = self.dir.lock.path.display();
         format!(
-            "{path} is corrupt (run ottla verify): {what}. Omit this directory if other brokers have replicas of its \
-             partitions"
+            "{path} is corrupt: {what}. Run `ottla verify` for details. If other brokers have replicas of its \
+             partitions, run the export without this directory"
         )
     }
 }

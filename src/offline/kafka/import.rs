@@ -253,8 +253,11 @@ impl Import<'_> {
                 Err(NotCopied::Source(why)) => damage.push(why),
                 Ok(log @ ImportedLog { torn_bytes, .. }) => {
                     let folder = source.folder.display();
-                    self.notes
-                        .extend(damage.iter().map(|why| format!("{why}; {name} was imported from {folder} instead")));
+                    self.notes.extend(
+                        damage
+                            .iter()
+                            .map(|why| format!("skipped a damaged replica ({why}); {name} was imported from {folder}")),
+                    );
                     if torn_bytes > 0 {
                         self.notes.push(format!(
                             "{folder}: skipped {torn_bytes} bytes of an incomplete write at the end of the log"
@@ -270,7 +273,8 @@ impl Import<'_> {
             }
         }
         Err(format!(
-            "{name}: no in-sync replica is intact: {}. Specify the directories of all brokers",
+            "{name}: no in-sync replica is intact: {}. Another broker may have an undamaged replica, so specify the \
+             log directories of all brokers",
             damage.join("; ")
         ))
     }

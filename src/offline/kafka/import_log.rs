@@ -99,7 +99,10 @@ impl LogImport<'_> {
         let SegmentReader { end, torn_bytes, .. } = reader;
         if source.dir.is_clean && end < source.recovery_point() {
             let (folder, synced) = (source.folder.display(), source.recovery_point());
-            return Err(format!("{folder} ends at offset {end}, but its recovery point is {synced}").into());
+            return Err(format!(
+                "records are missing from {folder}: the log ends at offset {end}, but its recovery point is {synced}"
+            )
+            .into());
         }
         if end > log.log_end() {
             // Compaction has removed the last batches. Consumers and followers reach the end only by a batch.

@@ -53,7 +53,11 @@ pub(super) fn read_metadata(dir: &KafkaDir, notes: &mut Vec<String>) -> Result<O
     let segments = segments_in(&folder)?;
     let segments = from_offset(&segments, snapshot.next_offset);
     if let Some(first) = segments.first().filter(|first| first.base > snapshot.next_offset) {
-        return Err(format!("{}: the snapshot before offset {} is missing", folder.display(), first.base));
+        return Err(format!(
+            "{}: the metadata log starts at offset {}, and no snapshot covers all earlier offsets",
+            folder.display(),
+            first.base
+        ));
     }
     // The quorum syncs what it appends, so only the last segment can be torn.
     let synced_to = segments.last().filter(|_| !dir.is_clean).map_or(Offset::MAX, |last| last.base);

@@ -35,8 +35,9 @@ pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) 
     let absent: Vec<_> = newest.voters.iter().filter(|id| copies.iter().all(|copy| copy.node != **id)).collect();
     if 2 * absent.len() > newest.voters.len() {
         notes.push(format!(
-            "the metadata directories of most controllers were not specified (node {}). The imported metadata comes \
-             from node {}. Any topics, settings and records added after that node stopped are missing",
+            "the imported metadata may be out of date, because the directories of most controllers were not specified \
+             (node {}). The metadata comes from node {}, and lacks any topics, settings and records added after that \
+             controller stopped",
             listed(&absent),
             newest.node
         ));
@@ -89,8 +90,8 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     if !without_leader.is_empty() {
         notes.push(format!(
-            "the leader's directory was not specified for some partitions, so a follower was used as the source. These \
-             partitions may be missing the latest records produced with acks=1: {}",
+            "for some partitions, the log directory with the leader replica was not specified, so a follower was used. \
+             These partitions may be missing the latest records produced with acks=1: {}",
             listed(&without_leader)
         ));
     }
@@ -98,8 +99,9 @@ pub(super) fn check_found<L: ReplicaLog>(
         return Ok(());
     }
     Err(format!(
-        "the directories contain no in-sync replica of {} ({}). Specify all log directories of the brokers that host \
-         these partitions. If a new partition has no directory yet, start and stop Kafka to create one",
+        "found no in-sync replica of {} ({}). Specify all log directories of the brokers that host these partitions. \
+         If a partition is so new that Kafka has not created its directory yet, start Kafka, stop it, and retry the \
+         import",
         counted(missing.len(), "partition"),
         listed(&missing)
     ))

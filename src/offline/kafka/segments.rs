@@ -105,7 +105,7 @@ impl<'a> SegmentReader<'a> {
             }
             if self.end < self.synced_to {
                 let (path, position, end) = (segment.path.display(), self.position, self.end);
-                return Err(format!("{path} is corrupt at byte {position}, where offset {end} should begin"));
+                return Err(format!("{path} is corrupt at byte {position}, where offset {end} was expected"));
             }
             self.torn_bytes = self.segments.iter().map(|segment| segment.bytes).sum::<u64>() - self.position;
             self.segments = &[];

@@ -242,7 +242,7 @@ fn a_damaged_replica_gives_way_to_another() {
     cluster.segment(1, 0, &[sound[0].clone(), damaged.into()]);
     cluster.segment(2, 0, &sound);
     cluster.refuses(&[1], "orders-0: no in-sync replica is intact");
-    assert!(cluster.check(&[1, 2], &sound).contains("where offset 2 should begin; orders-0 was imported from"));
+    assert!(cluster.check(&[1, 2], &sound).contains("where offset 2 was expected); orders-0 was imported from"));
     cluster.segment(1, 0, &sound[..1]);
     cluster.checkpoint(1, RECOVERY_POINTS, 4);
     cluster.refuses(&[1], "ends at offset 2, but its recovery point is 4");

@@ -57,8 +57,9 @@ impl Transfer<'_> {
         if self.config.has_role("broker") && self.config.has_role("controller") {
             return Ok(());
         }
-        Err("process.roles: this node must be both a broker and a controller. Set the roles to broker,controller and \
-             add a controller listener. To use dedicated controllers, see docs/migrate/import-export.md"
+        Err("process.roles: import and export create a single node that is both broker and controller. Set the roles \
+            to broker,controller and add a controller listener. You can add dedicated controllers afterwards; see \
+            docs/migrate/import-export.md"
             .into())
     }
 }

@@ -50,7 +50,8 @@ pub(super) fn read_znodes(folders: &[PathBuf], notes: &mut Vec<String>) -> Resul
     let logs = files(folders, "log.")?;
     if logs.is_empty() {
         return Err(format!(
-            "ZooKeeper's {FOLDER} directory has no transaction log (log.*). Also specify its dataLogDir"
+            "no ZooKeeper transaction log (log.*) found in {FOLDER}. If ZooKeeper stores these logs separately, also \
+             specify its dataLogDir"
         ));
     }
     for (_, path) in &logs[logs.partition_point(|(first, _)| *first <= last + 1).saturating_sub(1)..] {
@@ -61,7 +62,10 @@ pub(super) fn read_znodes(folders: &[PathBuf], notes: &mut Vec<String>) -> Resul
         }
         // ZooKeeper fills its logs with zeros in advance.
         if rest.0.iter().any(|byte| *byte != 0) {
-            notes.push(format!("{}: skipped an incomplete write after transaction {last:#x}", path.display()));
+            notes.push(format!(
+                "{}: skipped an incomplete write after transaction {last:#x} in the ZooKeeper log",
+                path.display()
+            ));
         }
     }
     Ok(znodes)
@@ -79,7 +83,7 @@ fn files(folders: &[PathBuf], prefix: &str) -> Result<Vec<(i64, PathBuf)>, Strin
                 let (other, path) = (other.display(), path.display());
                 return Err(format!(
                     "{other} and {path} belong to different ZooKeeper servers. Specify the directories of only one \
-                     server, which must have been running when Kafka was shut down"
+                     server. Choose a server that was running when Kafka was shut down, so that its data is current"
                 ));
             }
             files.push((zxid, path));
@@ -120,9 +124,9 @@ fn replay(znodes: &mut Znodes, last: i64, mut entry: Jute<'_>) -> Result<i64, St
     // The upper half is the epoch of the leader, and the lower one counts from 1 in each.
     if zxid != last + 1 && zxid as u32 != 1 {
         return Err(format!(
-            "the transactions between {last:#x} and {zxid:#x} are missing. Specify both dataDir and dataLogDir, or use \
-             the directories of another ZooKeeper server. This error can also be caused by compressed snapshots, which \
-             are not supported"
+            "ZooKeeper transactions between {last:#x} and {zxid:#x} are missing. Specify both dataDir and dataLogDir, \
+             or use the directories of another ZooKeeper server. Note that compressed ZooKeeper snapshots are not \
+             supported"
         ));
     }
     apply(znodes, kind, entry).map(|()| zxid).ok_or_else(|| format!("transaction {zxid:#x} is malformed"))

@@ -67,7 +67,7 @@ pub fn prove_directories(
         let _lock = directory::lock(path)?;
         if let Some(other) = Identity::read(path)?.filter(|identity| identity.cluster_id != claim.cluster_id) {
             return Err(at(path)(format!(
-                "belongs to cluster {}, but the receipt is for cluster {}",
+                "belongs to cluster {}, but the erasure receipt is for cluster {}",
                 other.cluster_id, claim.cluster_id
             )));
         }
@@ -99,7 +99,9 @@ impl<'a> DirectorySearch<'a> {
         });
         scanned.map_err(|failure| failure.0)?;
         if !is_sound || findings.iter().any(|finding| finding.severity == Severity::Damage) {
-            return Err("corrupt data: run ottla verify without --receipt".into());
+            return Err("cannot verify the erasure because the directory is corrupt. To list the damage, run `ottla \
+                verify` without --receipt"
+                .into());
         }
         Ok(DirectorySearch { claim, names, path, ring, frozen, logs })
     }
@@ -125,7 +127,10 @@ impl<'a> DirectorySearch<'a> {
                 }
                 TopicRelation::Earlier | TopicRelation::Later => {
                     let records = self.search_log(number, id, &mut live, proof)?;
-                    proof.note(format_args!("{place} of another topic with the same name (ID {})", id.topic), records);
+                    proof.note(
+                        format_args!("{place} of another topic with the same name (topic ID {})", id.topic),
+                        records,
+                    );
                 }
             }
         }
@@ -179,7 +184,10 @@ impl<'a> DirectorySearch<'a> {
             for (mark, count) in suspects {
                 records += if self.is_in_a_log(mark)? { 0 } else { count };
             }
-            proof.note(format_args!("{}: leftover data outside any log", file.display()), records);
+            proof.note(
+                format_args!("{}: data outside any log (not part of a current partition)", file.display()),
+                records,
+            );
         }
         Ok(())
     }
@@ -229,7 +237,11 @@ impl<'a> DirectorySearch<'a> {
             let stored = row.batch().ok_or("malformed row".to_owned()).and_then(|it| self.frozen.read(it));
             outcome = stored.and_then(|stored| match BatchHeader::parse(&stored) {
                 Ok(header) if ottla_records::crc_matches(&stored) => visit(&header, stored),
-                _ => Err("corrupt batch: run ottla verify without --receipt".into()),
+                _ => {
+                    Err("cannot verify the erasure because a batch is corrupt. To list the damage, run `ottla verify` \
+                        without --receipt"
+                        .into())
+                }
             });
             outcome.is_ok()
         });

@@ -53,11 +53,13 @@ impl ErasureClaim {
     /// The error says why the job of a receipt cannot be proved.
     pub fn new(cluster_id: &str, job: &JobDetails) -> Result<ErasureClaim, String> {
         if job.keys == 0 {
-            return Err(format!("job {} does not erase any records", job.id));
+            return Err(format!("job {} has no record keys to erase, so there is no erasure to verify", job.id));
         }
         if job.hashes.is_empty() {
             return Err(
-                "the receipt has no key hashes. Download it again as a user with Delete permission on the topic".into(),
+                "the erasure receipt omits the hashes of the erased keys, which are visible only to users with Delete \
+                 permission on the topic. Download the receipt again as such a user"
+                    .into(),
             );
         }
         let read = || {
@@ -83,7 +85,11 @@ impl ErasureClaim {
                 destroyed_keys: work.flat_map(|work| work.keys_destroyed.iter().copied()).collect(),
             })
         };
-        read().ok_or_else(|| "the receipt is corrupt: cannot read its topic, salt, hashes or end offsets".into())
+        read().ok_or_else(|| {
+            "the erasure receipt is corrupt: a required field (topic, salt, hashes or end offsets) is missing or \
+             invalid"
+                .into()
+        })
     }
 
     /// What the job removes from a partition.
@@ -116,8 +122,8 @@ impl ErasureClaim {
         match unnamed.first().filter(|_| proof.findings.is_empty()) {
             None => Ok(proof),
             Some(id) => Err(format!(
-                "NOT PROVED: the topic with ID {id} has records with erased keys. Its name is unknown, so it could be \
-                 a deleted topic that was also named {}. {remedy}",
+                "NOT PROVED: topic ID {id} contains records whose keys match the erasure. Its name is unknown, so it \
+                 may be an earlier, deleted topic named {}. {remedy}",
                 printable(&self.topic_name)
             )),
         }

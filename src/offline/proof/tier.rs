@@ -49,7 +49,9 @@ pub async fn prove_tier(
     }
     let (keys, mut objects) = (packs.keys().list().await.map_err(failed)?, Vec::new());
     if let Some((_, name)) = packs.visit_all(&mut |id, bytes| objects.push((id, bytes))).await.map_err(failed)? {
-        return Err(format!("{bucket}: cannot search packs/{name}: not an Ottla data object"));
+        return Err(format!(
+            "{bucket}: cannot check packs/{name} for erased records, because Ottla does not recognize the object's name"
+        ));
     }
     let kept = claim.destroyed_keys.iter().filter(|id| keys.contains(id));
     let findings = kept.map(|id| format!("{bucket} still contains key {id:016x}")).collect();

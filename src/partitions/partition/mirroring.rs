@@ -81,7 +81,8 @@ impl Partition {
         if let (Some(NewRole::Leading(own)), MirrorStanding::Stopped { at, given }) = (role, standing)
             && let Err(code) = self.take_over(&mut core, (at, own), given)
         {
-            tracing::error!(partition = %self.name(), %code, "cannot end the transactions of a stopped mirror");
+            tracing::error!(partition = %self.name(), %code, "cannot abort the transactions that were open when \
+                mirroring stopped");
         }
         role
     }

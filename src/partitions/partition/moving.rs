@@ -371,7 +371,9 @@ fn append_copied(
     done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
 ) -> Result<bool, String> {
     let appended = future.append_copied(log, copied, (span_ms_max, is_last), done);
-    appended.map_err(|code| format!("the destination directory rejected the records ({code:?})"))
+    appended.map_err(|code| {
+        format!("cannot append the records to the replica in the destination log directory (error {code:?})")
+    })
 }
 
 #[cfg(test)]

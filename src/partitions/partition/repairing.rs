@@ -22,7 +22,7 @@ use ottla_storage::producers::Producers;
 const SPACE_TIMEOUT: Duration = Duration::from_secs(30);
 const SPACE_PAUSE: Duration = Duration::from_millis(100);
 
-const INTERRUPTED: &str = "the log changed during the repair";
+const INTERRUPTED: &str = "the replica repair was interrupted because the partition log changed";
 
 /// The repair of one log. Compaction and erasure wait while it exists.
 pub(crate) struct LogRepair {

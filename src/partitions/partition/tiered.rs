@@ -138,8 +138,8 @@ impl Partition {
             let log_end = log.log_end();
             tracing::warn!(
                 partition = %self.name(), log_end, end,
-                "leader's local log is behind or inconsistent with tiered storage, resetting the log to start after \
-                 the last tiered offset"
+                "resetting the leader's local log to start after the last tiered offset, because the log ends too \
+                 early or diverges from tiered storage"
             );
             if self.restart_log(core, end, Producers::new()).is_err() {
                 core.go_offline(ErrorCode::KafkaStorageError);

@@ -51,7 +51,7 @@ impl NoCopy {
             NoCopy::Unreachable => format!("broker {broker} is unavailable"),
             NoCopy::Refused(ErrorCode::CorruptMessage) => format!("the copy on broker {broker} is also damaged"),
             NoCopy::Refused(ErrorCode::OffsetOutOfRange) | NoCopy::Incomplete => {
-                format!("broker {broker} does not have these offsets")
+                format!("the replica on broker {broker} does not have the records needed for the repair")
             }
             NoCopy::Refused(code) => format!("broker {broker} returned {}", code.name()),
             NoCopy::Different => format!("the copy on broker {broker} has different batches"),

@@ -33,14 +33,16 @@ pub(super) fn create_if_needed(directory: &Path, space: Space, reserve_bytes: u6
         file.set_len(BALLAST_BYTES)
     };
     if let Err(error) = create() {
-        tracing::debug!(path = %path.display(), %error, "cannot create the ballast file that reserves disk space");
+        tracing::debug!(path = %path.display(), %error, "cannot create the placeholder file that reserves emergency \
+            disk space");
     }
 }
 
 /// Deletes the ballast of `directory` if less than its size is free.
 pub(super) fn release_if_full(directory: &Path, space: Space) {
     if space.usable_bytes < BALLAST_BYTES && fs::remove_file(path_in(directory)).is_ok() {
-        tracing::warn!(path = %directory.display(), "the disk is full, deleted the ballast file to free space");
+        tracing::warn!(path = %directory.display(), "the disk is full, deleted the ballast file to free space (the \
+            file is only a placeholder and contains no records)");
     }
 }
 

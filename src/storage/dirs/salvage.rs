@@ -56,8 +56,9 @@ pub fn open_repaired(env: &Env, locked: &LockedDir, options: &DirOptions, has_pe
     }
     match outcome {
         Err(why) if has_peers && is_damage(&StorageFailure(why.clone())) => {
-            let moved_to =
-                set_aside(path).map_err(|error| format!("{why}; cannot move the damaged records aside: {error}"))?;
+            let moved_to = set_aside(path).map_err(|error| {
+                format!("{why}; cannot move the damaged files to the damaged-records directory: {error}")
+            })?;
             tracing::error!(
                 path = %path.display(), reason = why, moved_to,
                 "cannot open the records in a log directory, re-replicating its partitions"
@@ -129,7 +130,8 @@ fn reconcile(directory: &DataDir, loss: &IndexLoss) -> Result<(), StorageFailure
         directory.engine().write_flushed(write)?;
     }
     IndexLoss::remove(&directory.path).map_err(|error| StorageFailure(error.to_string()))?;
-    tracing::info!(path = %directory.path.display(), gaps = loss.gaps.len(), "rebuilt the index of a log directory");
+    tracing::info!(path = %directory.path.display(), gaps = loss.gaps.len(), "rebuilt the index (RocksDB) for a log \
+        directory");
     Ok(())
 }
 
@@ -249,7 +251,8 @@ impl DirCare<'_> {
             folders.into_iter().partition(|folder| folder.extension().is_some_and(|it| it == REPLACED));
         for folder in replaced {
             remove(&folder)?;
-            tracing::info!(path = %folder.display(), "deleted the damaged copy of re-replicated records");
+            tracing::info!(path = %folder.display(), "deleted damaged data files because their partitions have been \
+                re-replicated");
         }
         if left.is_empty() { remove(&self.0.path.join(SET_ASIDE)) } else { Ok(()) }
     }

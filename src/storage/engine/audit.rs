@@ -42,7 +42,9 @@ pub(super) fn audit(
         let (live, length, ranges) = counted.remove(&file).unwrap_or_default();
         let mut report = |what: String| wrong.push((file, what));
         if live != row.live || (live < row.stored && !row.has_garbage()) {
-            report(format!("the file's used size ({live} bytes) does not match its index entry: {row:?}"));
+            report(format!(
+                "the file holds {live} bytes of live data, but the RocksDB index disagrees (entry: {row:?})"
+            ));
         }
         if live > 0 && length_of(file).is_none_or(|found| found < length) {
             report(format!("the file is missing, or is shorter than the expected {length} bytes"));
@@ -54,17 +56,19 @@ pub(super) fn audit(
             before.is_some_and(|known| range.end <= known.end)
         };
         ranges.iter().filter(|range| !is_known(range)).for_each(|range| {
-            report(format!(
-                "{} is in this file, but is missing from the index's list of the file's contents",
-                shown(range.start)
-            ));
+            report(format!("the RocksDB index does not list {} among this file's contents", shown(range.start)));
         });
         if file & SEALED != 0 && file >= next_file {
-            report("the index marks this file's number as unused, so a new file could be given the same name".into());
+            report("this file could be overwritten, because the counter that names new data files is too low".into());
         }
     }
     wrong.extend(counted.into_keys().map(|file| {
-        (file, "the index refers to batches in this file, but has no entry for the file itself".to_owned())
+        (
+            file,
+            "the RocksDB index is inconsistent: this file holds indexed batches, but is missing from the list of data \
+             files"
+                .to_owned(),
+        )
     }));
     audit_unsealed(view, &mut wrong)?;
     Ok(wrong)

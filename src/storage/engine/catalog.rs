@@ -113,7 +113,9 @@ impl Sealing {
             Some(&[VERSION, converted, a, b, c, d]) => {
                 Ok(Sealing { next_file: u32::from_be_bytes([a, b, c, d]), is_converted: converted == 1 })
             }
-            Some(_) => Err(StorageFailure("the index entry that tracks storage maintenance is malformed".into())),
+            Some(_) => {
+                Err(StorageFailure("the RocksDB index is damaged: the storage maintenance state is malformed".into()))
+            }
         }
     }
 }

@@ -192,7 +192,7 @@ impl DataFiles {
         if !is_read && let Err(error) = file.free(&self.env) {
             tracing::debug!(
                 %error, file = %path.display(),
-                "cannot release a deleted file's disk space gradually, releasing it all at once"
+                "cannot shrink a deleted file in steps, so its disk space will be freed in one operation"
             );
         }
         Ok(())

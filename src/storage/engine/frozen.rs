@@ -128,7 +128,11 @@ impl Frozen {
         if let Some(row) = row {
             frozen.position = Position::decode(&row);
             if frozen.position.is_none() {
-                findings.push(Finding::damage(&rows, None, "the write position stored in the index is malformed"));
+                findings.push(Finding::damage(
+                    &rows,
+                    None,
+                    "the RocksDB index is damaged: its recovery checkpoint is malformed",
+                ));
             }
         }
         frozen.read_groups(thorough, findings, read_bytes).map_err(|e| StorageFailure(format!("value log: {e}")))?;

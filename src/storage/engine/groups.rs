@@ -256,7 +256,7 @@ impl StoredFile {
             return Ok(Finding::note(&self.path, Some(at), what));
         }
         if group.is_some_and(|group| group.end() <= self.length) {
-            return damage("checksum mismatch in the last write to this file".into());
+            return damage("the most recently written data in this file is corrupt (checksum mismatch)".into());
         }
         let is_torn = group.is_some() || (left < HEADER_BYTES as u64 && begins);
         if !is_torn || self.was_whole(at, salt)? {

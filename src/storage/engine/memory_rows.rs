@@ -74,7 +74,11 @@ impl RowStore for MemoryRows {
     fn apply(&self, list: &mut ChangeList<'_>) -> Result<(), Failure> {
         let (mut state, mut is_sound) = (self.state.lock(), true);
         list(&mut |change| is_sound &= state.apply(change).is_some());
-        if is_sound { Ok(()) } else { Err(StorageFailure("a key is too long".into()).into()) }
+        if is_sound {
+            Ok(())
+        } else {
+            Err(StorageFailure("a key in the in-memory storage index exceeds the maximum length".into()).into())
+        }
     }
 
     fn view(&self) -> Box<dyn RowView + '_> {

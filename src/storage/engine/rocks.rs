@@ -300,7 +300,9 @@ impl RowView for RocksView<'_> {
 }
 
 pub(super) fn checkpoint(rows: &DB, to: &Path) -> Result<(), StorageFailure> {
-    Checkpoint::new(rows).and_then(|checkpoint| checkpoint.create_checkpoint(to)).map_err(failed("back up the index"))
+    Checkpoint::new(rows)
+        .and_then(|checkpoint| checkpoint.create_checkpoint(to))
+        .map_err(failed("cannot back up the RocksDB index"))
 }
 
 /// Options for reading without an info log.

@@ -78,9 +78,17 @@ impl Flaw {
     fn finding(&self, path: &Path) -> Finding {
         let at = Some(self.at as u64);
         if self.torn {
-            return Finding::note(path, at, "the last record is incomplete, typical of a crash");
+            return Finding::note(
+                path,
+                at,
+                "the last entry in this RocksDB file is incomplete, which is normal after a crash",
+            );
         }
-        Finding::damage(path, at, "a record is damaged: RocksDB would drop it and all later records")
+        Finding::damage(
+            path,
+            at,
+            "an entry in this RocksDB file is corrupt: recovery would discard it and all later entries",
+        )
     }
 }
 
@@ -196,7 +204,7 @@ fn footer(path: &Path) -> io::Result<Option<&'static str>> {
         return Ok(Some("does not end with an SST footer"));
     }
     if front[0] != TABLE_CHECKSUM {
-        return Ok(Some("its footer has an unexpected checksum type"));
+        return Ok(Some("the SST file footer has an unexpected checksum type"));
     }
     if version > FOOTER_UNCHECKED_VERSION {
         return Ok(None);

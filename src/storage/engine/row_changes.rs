@@ -90,18 +90,18 @@ pub(super) fn read(bytes: &[u8]) -> Result<Vec<RowChange<'_>>, &'static str> {
             BLOCKS => Family::Blocks,
             STATE => Family::State,
             BATCHES => Family::Batches,
-            _ => return Err("an index update has an unknown column family"),
+            _ => return Err("a stored RocksDB write batch is malformed: unknown column family"),
         };
         let key = string(&mut rest)?;
         changes.push(match tag {
             VALUE => RowChange::Put(family, key, string(&mut rest)?),
             DELETION => RowChange::Delete(family, key),
             RANGE_DELETION => RowChange::DeleteRange(family, key, string(&mut rest)?),
-            _ => return Err("an index update has an unknown type"),
+            _ => return Err("a stored RocksDB write batch is malformed: unknown operation type"),
         });
     }
     if changes.len() as u64 != u64::from(count) {
-        return Err("the number of index updates does not match the header");
+        return Err("a stored RocksDB write batch is malformed: wrong number of operations");
     }
     Ok(changes)
 }
@@ -112,7 +112,9 @@ fn varint(rest: &mut &[u8]) -> Result<u64, &'static str> {
 
 fn string<'a>(rest: &mut &'a [u8]) -> Result<&'a [u8], &'static str> {
     let length = varint(rest)?;
-    let (string, after) = rest.split_at_checked(length as usize).ok_or("an index update is truncated")?;
+    let (string, after) = rest
+        .split_at_checked(length as usize)
+        .ok_or("a stored RocksDB write batch is malformed: unexpected end of data")?;
     *rest = after;
     Ok(string)
 }

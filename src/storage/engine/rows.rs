@@ -80,7 +80,9 @@ pub(super) fn visit_decoded<T>(
     view.visit(family, range, &mut |key, row| match decode(key, row) {
         Some(decoded) => visit(decoded),
         None => {
-            malformed = Some(StorageFailure(format!("malformed index entry {key:?} in column family {family:?}")));
+            malformed = Some(StorageFailure(format!(
+                "the RocksDB index has a malformed entry (column family {family:?}, key {key:?})"
+            )));
             false
         }
     })?;

@@ -152,7 +152,7 @@ pub(super) fn read_table(
     let table_bytes = trailer_at.checked_sub(table_at).filter(|bytes| bytes / BLOCK as u64 <= count as u64);
     let table = table_bytes.filter(|_| magic == MAGIC).map(|bytes| read(table_at, bytes as usize + 12)).transpose()?;
     let Some(table) = table.filter(|table| crc32c::crc32c(table) == sum && table.len() >= count * ENTRY_BYTES) else {
-        return Ok(Err((trailer_at, "the file is truncated or its table of contents is damaged")));
+        return Ok(Err((trailer_at, "the file is truncated or its block index is damaged")));
     };
     let (mut blocks, mut next) = (Vec::with_capacity(count), FILE_HEADER_BYTES as u64);
     for mut fields in table.chunks(ENTRY_BYTES).take(count) {

@@ -123,7 +123,7 @@ impl Store {
     /// Replays the commits that the rows lack from the value log.
     pub(super) fn open(env: &Env, medium: Medium<'_>, options: &EngineOptions) -> Result<Store, StorageFailure> {
         let Medium { disk, rows, folder, has_threads } = medium;
-        let malformed = || StorageFailure("the write position stored in the index is malformed".into());
+        let malformed = || StorageFailure("the RocksDB index is damaged: its recovery checkpoint is malformed".into());
         let flushed = rows.view().value(Family::State, &keys::position())?;
         let from = flushed.map(|row| Position::decode(&row).ok_or_else(malformed)).transpose()?;
         let (mut unflushed, mut ranges) = (0, 0);
@@ -341,7 +341,7 @@ impl Store {
         let flushed = self.flush();
         self.rows.stop();
         if let Err(error) = self.values.finish() {
-            tracing::warn!(%error, "cannot release the preallocated space of the last value log file");
+            tracing::warn!(%error, "cannot release the disk space preallocated for the active data file (value log)");
         }
         flushed
     }
@@ -368,7 +368,7 @@ impl Store {
         // A commit is in the rows a moment before it counts as published.
         drop(unpublished.unwrap_or_else(|| self.pending.lock()));
         // Recovery replays the commits after the checkpoint's position, so the copy may end at any later commit.
-        self.values.back_up(&folders[0]).map_err(io_failed("back up the value log"))?;
-        self.files.back_up_sealed(to).map_err(io_failed("back up the data files"))
+        self.values.back_up(&folders[0]).map_err(io_failed("cannot back up the active data files (value log)"))?;
+        self.files.back_up_sealed(to).map_err(io_failed("cannot back up the data files"))
     }
 }

@@ -291,8 +291,9 @@ impl ValueLog {
         compose: impl FnOnce(Position) -> (Vec<NewValue>, Vec<u8>),
     ) -> Result<NewGroup, Failure> {
         let mut active = self.active.lock();
-        let active =
-            active.as_mut().map_err(|_| StorageFailure("the value log has no file open for writing".into()))?;
+        let active = active.as_mut().map_err(|_| {
+            StorageFailure("cannot append records: no data file (value log) is open for writing".into())
+        })?;
         let position = Position { file: active.number, at: active.end };
         let (values, rows) = compose(position);
         let values_bytes: u64 = values.iter().map(|value| value.bytes.len() as u64).sum();
@@ -488,7 +489,7 @@ fn replay(
     };
     let at = file.visit_whole_groups(salt, begin.max(FILE_HEADER_BYTES as u64)..u64::MAX, apply)?;
     if at == begin {
-        return damaged(format!(" is damaged at byte {at}: data that the index refers to is unreadable"));
+        return damaged(format!(" is damaged at byte {at}: previously flushed data is unreadable"));
     }
     if file.is_zero_from(at)? {
         return Ok(at);
@@ -500,7 +501,8 @@ fn replay(
         ));
     }
     if !file.is_reused() {
-        tracing::warn!(file = %name, from = at, to = file.length, "truncating a torn write in the value log");
+        tracing::warn!(file = %name, from = at, to = file.length, "truncating a torn write in the value log (the data \
+            files that receive new records)");
     }
     last.set_length(at)?;
     last.sync()?;

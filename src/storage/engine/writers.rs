@@ -86,7 +86,8 @@ fn finish(lane: &Lane, store: &Store) {
     if lane.failure().is_none()
         && let Err(failure) = store.finish()
     {
-        tracing::warn!(%failure, "RocksDB flush failed at shutdown, the value log will be replayed at startup");
+        tracing::warn!(%failure, "RocksDB flush failed at shutdown, so the next startup will replay recent writes from \
+            the data files (value log)");
     }
 }
 

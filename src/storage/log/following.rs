@@ -60,7 +60,7 @@ impl FollowerBatches {
             let wrong =
                 |what: &str| FollowerRefused::Unsound(format!("batch at offset {}: {what}", header.base_offset));
             if header.magic != MAGIC || header.base_offset < end || header.last_offset_delta < 0 {
-                return Err(wrong("invalid offsets or format"));
+                return Err(wrong("invalid offsets or unsupported magic byte in the batch header"));
             }
             if envelope::is_envelope(&batch) {
                 return Err(wrong("unknown compression type 7"));

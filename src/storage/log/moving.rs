@@ -87,8 +87,9 @@ impl Copied {
     ) -> Result<Copied, ReadFailure> {
         let parsed = |batch: Bytes| BatchHeader::parse(&batch).map(|header| (header, batch));
         let batches: Result<Vec<_>, _> = batches.into_iter().map(parsed).collect();
-        let batches =
-            batches.map_err(|error| ReadFailure::Corrupt(format!("batch at offset {from} or later: {error}")))?;
+        let batches = batches.map_err(|error| {
+            ReadFailure::Corrupt(format!("cannot parse a batch while reading from offset {from}: {error}"))
+        })?;
         Ok(Copied { from, to, batches, aborted })
     }
 

@@ -210,10 +210,13 @@ fn sound_batch_by(
     value: &[u8],
     crc_matches: impl FnOnce(&[u8]) -> bool,
 ) -> Result<BatchHeader, String> {
-    let base = keys::base_of_batch(number, key).ok_or_else(|| format!("log {number}: malformed batch key"))?;
+    let base = keys::base_of_batch(number, key)
+        .ok_or_else(|| format!("a batch has a malformed RocksDB index entry (partition storage ID {number})"))?;
     let header = BatchHeader::parse(value).map_err(|_| format!("log {number}: malformed batch at offset {base}"))?;
     if header.base_offset != base || header.size_bytes() != value.len() || header.magic != ottla_records::MAGIC {
-        return Err(format!("log {number}: the batch at offset {base} does not match its index entry"));
+        return Err(format!(
+            "the batch at offset {base} does not match its index entry (partition storage ID {number})"
+        ));
     }
     if !crc_matches(value) {
         return Err(format!("log {number}: CRC mismatch in the batch at offset {base}"));

@@ -118,7 +118,8 @@ fn visit(home: &LogHome, kind: RowKind, what: &str, take: &mut VisitRow<'_>) -> 
     home.engine.scan(Family::State, keys::kind_range(kind), &mut |key, row| {
         let log = keys::log_of(key);
         if !log.is_some_and(|log| take(log, key, &row)) {
-            broken = Some(format!("malformed {what} entry in the index of log {log:?}"));
+            broken =
+                Some(format!("a partition log has a malformed {what} entry in the RocksDB index (storage ID {log:?})"));
         }
         broken.is_none()
     })?;

@@ -23,8 +23,8 @@ pub async fn erasures_after(parts: &TierParts, newer: &ClusterImage, after: u32)
             Ok((_, blocks)) => blocks.concat(),
             Err(failure @ TierError::Unavailable(_)) => return Err(failure),
             Err(failure) => {
-                tracing::error!(%failure, "cannot read past erasure jobs from the bucket. Repeat every erasure that \
-                    was requested after the backup");
+                tracing::error!(%failure, "cannot read the erasure job history from the bucket. Repeat every erasure \
+                    that was requested after the backup");
                 continue;
             }
         };

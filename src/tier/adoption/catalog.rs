@@ -33,8 +33,8 @@ pub fn records(
     for topic in newer.topics.iter().filter(is_tiered).filter(|topic| extends && !own.topics.was_deleted(topic.id)) {
         match own.topics.by_name(&topic.name) {
             Some(other) if other.id != topic.id => {
-                tracing::warn!(topic = %topic.name, "ignoring a topic in tiered storage because this cluster has an \
-                    older topic with the same name");
+                tracing::warn!(topic = %topic.name, "a topic in tiered storage was not recovered, because its name is \
+                    in use by a different topic in this cluster");
             }
             known => {
                 adopted.insert(topic.id);
@@ -49,8 +49,9 @@ pub fn records(
             tracing::error!(
                 order = job.id,
                 topic = job.topic_name,
-                "the details of an erasure job are missing from the bucket. Repeat every erasure that was requested \
-                 for this topic after the backup, including this job"
+                "cannot reapply an erasure job because its details are missing from the bucket. This cluster was \
+                 restored from a backup: submit this erasure again, and any others requested for this topic since that \
+                 backup"
             );
             continue;
         }

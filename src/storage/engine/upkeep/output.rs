@@ -196,7 +196,10 @@ impl SealedOutput {
             ledger.note_sealed(work, writer.number, Fragment { bytes: stored, logs: logs as u64 });
         }
         if self.has_damage {
-            work.store.files.damage().report(writer.number, &"a corrupt batch was copied into it");
+            work.store.files.damage().report(
+                writer.number,
+                &"this data file is damaged: a corrupt batch was copied into it during storage maintenance",
+            );
         }
         let mut figures = work.figures.lock();
         figures.sealed_bytes += written;

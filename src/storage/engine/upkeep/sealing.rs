@@ -190,7 +190,8 @@ impl SealingWindow {
             {
                 if let Some(place) = left.first().and_then(|left| left.row.place()) {
                     return Err(StorageFailure(format!(
-                        "value log file {} still contains a batch that should have been moved",
+                        "storage maintenance cannot free data file {} (value log), because one of its batches was not \
+                         copied to a new file",
                         place.file
                     )));
                 }
