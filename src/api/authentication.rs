@@ -267,7 +267,7 @@ impl LoggingIn<'_> {
         let (request, body) = match admit(frame, self.connection.controller) {
             Ok(Admitted::Call { request, body, .. }) => (ResponseTo::from(&request), body),
             Ok(Admitted::UnknownApiVersions { .. }) => {
-                return self.refuse("unsupported ApiVersions version during SASL handshake");
+                return self.refuse("unsupported version of the ApiVersions request during SASL handshake");
             }
             Ok(Admitted::Question { .. }) => return self.refuse("unexpected admin request during SASL handshake"),
             Err(why) => return self.refuse(&why),

@@ -30,7 +30,9 @@ impl Context {
         let verb = if matches!(change, TokenChange::Renew(_)) { "renewed" } else { "expired" };
         let changed = self.administer(|services, log| async move {
             let expires_ms = services.metadata.change_delegation_token(id.clone(), requester, change).await?;
-            log.note(format_args!("delegation token {id} {verb}: expiry timestamp {expires_ms} ms"));
+            log.note(format_args!(
+                "delegation token {id} {verb}: expiry time is {expires_ms} (Unix time in milliseconds)"
+            ));
             Ok(expires_ms)
         });
         self.within(self.services.config.load().broker().request_timeout_ms, changed).await

@@ -121,7 +121,9 @@ impl Transport for DispatchTransport {
             let is_unanswered = |produce: ProduceRequest| produce.acks == 0;
             if api_key == ProduceRequest::KEY && Decodable::decode(&mut body.clone(), version).is_ok_and(is_unanswered)
             {
-                return Err(ClientError::Invalid("an in-process client cannot produce with acks=0".into()));
+                return Err(ClientError::Invalid(
+                    "acks=0 is not supported for the broker's built-in producer: use acks=1 or acks=all".into(),
+                ));
             }
             let head = RequestHead { api_key, version, correlation_id: 0, client_id: Arc::clone(&self.client_id) };
             let mut frame = BytesMut::new();

@@ -55,7 +55,7 @@ pub async fn keep_job_archive(services: Arc<Services>) {
             tracing::warn!(
                 topic = TOPIC,
                 error = error.message,
-                "cannot access the internal topic that stores completed jobs, retrying"
+                "cannot access the archive topic for erasure and encryption jobs, retrying"
             );
         }
         if outcome.is_err() || !ArchivedJobs::free_unneeded(&services.partitions) {
@@ -133,8 +133,8 @@ async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Resul
     let newest = ottla_metadata::jobs::newest_archived(&image.orders, topic);
     if newest > after && !jobs.iter().any(|job| job.id == newest) {
         let why = format!(
-            "job {newest} is missing from the internal topic that stores completed jobs. Replicas that still need to \
-             apply the job cannot serve records"
+            "erasure or encryption job {newest} is missing from the job archive topic. Replicas that missed the job \
+             cannot apply it, so they cannot serve records"
         );
         return Err(ApiError::new(ErrorCode::KafkaStorageError, why));
     }

@@ -186,7 +186,11 @@ fn rejection(ctx: &Context, kind: &str, (used, limit): (usize, usize)) -> ApiErr
         ctx.principal
     );
     if ctx.services.env.memory().should_log_rejection(ctx.services.env.wall_ms()) {
-        tracing::warn!(client_id = &*ctx.request.client_id, reason, "new client state rejected: not enough memory");
+        tracing::warn!(
+            client_id = &*ctx.request.client_id,
+            reason,
+            "new client state rejected: not enough memory to track more producers, groups or similar state"
+        );
     }
     ApiError::new(ErrorCode::PolicyViolation, reason)
 }

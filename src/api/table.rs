@@ -236,7 +236,7 @@ pub static APIS: &[Api] = &[
     api!(22, "InitProducerId", 0..=6, Here, init_producer_id(InitProducerIdRequest))
         .requires(&[Write.on(TransactionalId), IdempotentWrite.on(Cluster)])
         .last_unstable()
-        .gaps("two-phase commit (KIP-939): a request to keep a prepared transaction fails with UNSUPPORTED_VERSION"),
+        .gaps("two-phase commit (KIP-939) is not supported: KeepPreparedTxn=true fails with UNSUPPORTED_VERSION"),
     api!(23, "OffsetForLeaderEpoch", 2..=4, Here, offset_for_leader_epoch(OffsetForLeaderEpochRequest))
         .requires(&[Describe.on(Topic).or_on_cluster(ClusterAction)]),
     api!(24, "AddPartitionsToTxn", 0..=5, Here, add_partitions_to_txn(AddPartitionsToTxnRequest)).requires(&[
@@ -434,17 +434,14 @@ pub static APIS: &[Api] = &[
         streams_group_topology_description_update(StreamsGroupTopologyDescriptionUpdateRequest)
     )
     .requires(&[Read.on(Group)])
-    .gaps(
-        "topology description plugins are not supported, so this API always returns an error, as Kafka does when no \
-         plugin is configured",
-    ),
+    .gaps("always returns an error: Ottla does not support the plugins that store Kafka Streams topology descriptions"),
     api!(64, "UnregisterBroker", 0..=0, Controller, unregister_controller(UnregisterBrokerRequest))
         .requires(&[Alter.on(Cluster)])
         .under(94, "UnregisterController")
         .on(Scope::Both)
         .gaps(
-            "only quorum voters are registered as controllers, and they cannot be unregistered. For any other ID, the \
-             request succeeds and has no effect",
+            "never unregisters a controller. The request fails for a quorum voter, and succeeds with no effect for any \
+             other ID",
         ),
 ];
 

@@ -141,7 +141,8 @@ impl<T> Drop for AdminChange<T> {
                 drop(place);
             })),
             Err(_) => tracing::warn!(
-                "an administrative change may not be logged: too many timed-out admin requests are still in progress"
+                "an administrative change might be missing from the log: its request ended early, and too many such \
+                 changes are already being tracked"
             ),
         }
     }

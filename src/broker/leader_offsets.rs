@@ -84,7 +84,7 @@ impl LeaderOffsets {
                 let mut state = state.lock();
                 match answer {
                     Ok(answer) => state.learn(&answer, &asked, now),
-                    Err(why) => tracing::debug!(%why, "cannot request high watermarks from a leader"),
+                    Err(why) => tracing::debug!(%why, "high watermark request to a partition leader failed"),
                 }
                 if let Some(leader) = state.leaders.get_mut(&address) {
                     leader.is_answering = false;

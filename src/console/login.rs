@@ -120,7 +120,8 @@ fn page(request: &SiteRequest, next: &str, user: &str, refused: Option<&WebError
             @if ways.by_password || ways.by_token {
                 p.muted { "Log in with your Kafka credentials. Your Kafka permissions also apply in the console." }
             } @else {
-                p { "To log in to this broker, use HTTPS or install a client certificate in your browser." }
+                p { "To log in, open this page over HTTPS. If it already uses HTTPS, install a client certificate in \
+                    your browser." }
             }
         } }
     };

@@ -183,7 +183,7 @@ impl<'a> FieldReader<'a> {
         match self.u8()? {
             0 => Ok(false),
             1 => Ok(true),
-            _ => Err(MalformedMetadata("boolean is neither 0 nor 1")),
+            _ => Err(MalformedMetadata("a boolean field must be 0 or 1")),
         }
     }
 
@@ -294,7 +294,7 @@ mod tests {
     fn fields_end_where_the_bytes_end() {
         assert_eq!(FieldReader::new(&[0, 0, 0]).u32(), Err(MalformedMetadata("truncated data")));
         assert_eq!(FieldReader::new(&[0, 0, 0, 9, 1]).bytes(), Err(MalformedMetadata("truncated data")));
-        assert_eq!(FieldReader::new(&[7]).bool(), Err(MalformedMetadata("boolean is neither 0 nor 1")));
+        assert_eq!(FieldReader::new(&[7]).bool(), Err(MalformedMetadata("a boolean field must be 0 or 1")));
         assert_eq!(FieldReader::new(&[0, 0, 0, 1, 0xff]).str(), Err(MalformedMetadata("invalid UTF-8")));
     }
 

@@ -128,7 +128,7 @@ impl TierManifest {
                 let draft = self
                     .logs
                     .remove(&(RemoteKind::Draft, *id))
-                    .ok_or("the pending copy of the partition does not exist in tiered storage")?;
+                    .ok_or("cannot activate a partition's new copy in tiered storage: the copy does not exist")?;
                 self.remove((RemoteKind::Copy, *id));
                 self.logs.insert((RemoteKind::Copy, *id), draft);
             }
@@ -171,7 +171,9 @@ impl TierManifest {
 
     fn forget_pack(&mut self, id: PackId) -> Result<(), String> {
         match self.packs.remove(&id) {
-            Some(pack) if pack.live_bytes > 0 => return Err(format!("data object {id} is still in use")),
+            Some(pack) if pack.live_bytes > 0 => {
+                return Err(format!("cannot remove tiered storage object {id}: it still holds live records"));
+            }
             Some(pack) => self.stored_bytes -= u64::from(pack.bytes),
             None => {}
         }
@@ -180,10 +182,8 @@ impl TierManifest {
 
     fn append(&mut self, id: RemoteId, runs: &[Run]) -> Result<(), String> {
         runs.iter().try_for_each(|run| self.count_live(run))?;
-        let log = self
-            .logs
-            .get_mut(&id)
-            .ok_or("cannot add uploaded offsets: the partition is not registered in tiered storage")?;
+        let log =
+            self.logs.get_mut(&id).ok_or("cannot commit an upload: the partition has no tiered storage metadata")?;
         for run in runs {
             if (run.from != log.end || run.to <= run.from) && !sabotage::on(sabotage::TierRunOverlaps) {
                 return Err(format!(
@@ -201,7 +201,7 @@ impl TierManifest {
         let log = self
             .logs
             .get_mut(&id)
-            .ok_or("cannot set the start offset: the partition is not registered in tiered storage")?;
+            .ok_or("cannot set the start offset: the partition has no tiered storage metadata")?;
         log.start = log.start.max(offset);
         log.end = log.end.max(offset);
         let below = 0..log.index_of(log.start);
@@ -216,11 +216,12 @@ impl TierManifest {
         let log = self
             .logs
             .get(&id)
-            .ok_or("cannot replace an offset range: the partition is not registered in tiered storage")?;
+            .ok_or("cannot commit rewritten records: the partition has no tiered storage metadata")?;
         let old = log.runs.get(log.index_of(run.from)..log.index_of(run.to)).unwrap_or_default();
         if !replaces_exactly(old, run, log.start) {
             return Err(format!(
-                "cannot replace offsets {}..{}: they do not line up with the offset ranges in tiered storage",
+                "cannot commit rewritten records: offsets {}..{} do not match the boundaries of the ranges in tiered \
+                 storage",
                 run.from, run.to
             ));
         }
@@ -260,7 +261,7 @@ impl TierManifest {
     fn count_live(&mut self, run: &Run) -> Result<(), String> {
         let pack = self.packs.get_mut(&run.pack).filter(|pack| pack.state == PackState::Committed);
         let pack = pack.ok_or_else(|| {
-            format!("a tiered offset range refers to data object {}, which has not been fully uploaded", run.pack)
+            format!("the metadata refers to tiered storage object {}, which has not been fully uploaded", run.pack)
         })?;
         let live_bytes = pack.live_bytes.checked_add(run.length).filter(|_| run.length > 0);
         pack.live_bytes = live_bytes.ok_or("a tiered offset range has an invalid size in bytes")?;
@@ -339,7 +340,7 @@ impl TierManifest {
         let log = self
             .logs
             .get_mut(&remote)
-            .ok_or("cannot record the indexed offsets: the partition is not registered in tiered storage")?;
+            .ok_or("cannot update the tiered storage index: the partition has no tiered storage metadata")?;
         let covered = span.as_ref().map_or(0, |span| log.index_of(span.to));
         let next = log.runs.get(covered).map_or(log.end, |run| run.from);
         if span.as_ref().map_or(start < next, |span| span.to != next || !(span.first.from..span.to).contains(&start)) {

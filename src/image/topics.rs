@@ -154,7 +154,10 @@ impl Topics {
     ) -> Result<(), String> {
         let topic = self.topic_mut(id)?;
         if usize::try_from(index) != Ok(topic.partitions.len()) {
-            return Err(format!("partition {index} of {} is out of sequence", topic.name));
+            return Err(format!(
+                "cannot add partition {index} to {}: partition numbers must be consecutive",
+                topic.name
+            ));
         }
         topic.partitions.push(partition);
         self.partitions += 1;

@@ -303,7 +303,7 @@ impl Metadata {
         let mut ended = self.ended.clone();
         match ended.wait_for(Option::is_some).await {
             Ok(reason) => reason.clone().unwrap_or_default(),
-            Err(_) => "the metadata controller was aborted".into(),
+            Err(_) => "the metadata controller stopped unexpectedly".into(),
         }
     }
 

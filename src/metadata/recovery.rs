@@ -80,7 +80,7 @@ impl Recovery {
         let micros = self.now_ms.saturating_sub(CLOCK_START_MS).clamp(0, 1 << 42) * 1000;
         id.checked_add(ID_STRIDE)
             .map(|next| next.max(micros))
-            .ok_or_else(|| format!("cannot increase {id}: it would overflow"))
+            .ok_or_else(|| format!("cannot advance an ID counter past {id}: it would overflow"))
     }
 
     /// The image after the recovery.

@@ -95,7 +95,7 @@ impl Metadata {
         match &self.role {
             NodeRole::Controller { quorum, .. } if self.is_active() => Ok(quorum),
             NodeRole::Controller { quorum, .. } if quorum.describe().is_some() => {
-                let why = "The leader has not committed a record in its epoch yet.";
+                let why = "The new quorum leader is not ready yet. Try again.";
                 Err(ApiError::new(ErrorCode::RequestTimedOut, why))
             }
             _ => Err(ApiError::new(ErrorCode::NotLeaderOrFollower, "This node is not the quorum leader.")),

@@ -152,13 +152,15 @@ impl RawRecord {
         let fields: KeyFields = serde_json::from_slice(&self.key).map_err(|why| format!("invalid key: {why}"))?;
         let subject = subject::normalized(&fields.subject.unwrap_or_default());
         let key = match fields.keytype.as_str() {
-            "SCHEMA" => RegistryKey::Schema(subject, fields.version.ok_or("the key has no version")?),
+            "SCHEMA" => {
+                RegistryKey::Schema(subject, fields.version.ok_or("the SCHEMA record's key has no version field")?)
+            }
             "DELETE_SUBJECT" => RegistryKey::DeleteSubject(subject),
             "CONFIG" => RegistryKey::Config(subject),
             "MODE" => RegistryKey::Mode(subject),
             "CLEAR_SUBJECT" => RegistryKey::ClearSubject(subject),
             "CONTEXT" => {
-                let name = fields.context.ok_or("the key has no context")?;
+                let name = fields.context.ok_or("the CONTEXT record's key has no context field")?;
                 RegistryKey::Context(subject::context_named(&name).map_err(|why| why.message)?)
             }
             "NOOP" | "ASSOC" => return Ok(None),

@@ -105,7 +105,10 @@ impl WebService for SchemaRegistry {
             let mut call = call_of(found, parameters, (context, std::mem::take(&mut request.query)), rights);
             call.demand()?;
             if call.query.all("findTags").any(|tags| !tags.is_empty()) {
-                return Err(WebError::new(422, "findTags is not supported: read the tags from the schema"));
+                return Err(WebError::new(
+                    422,
+                    "The findTags parameter is not supported. Fetch the schema and look for the tags in its text",
+                ));
             }
             if matches!(found.method, "POST" | "PUT") {
                 let is_known = |sent: String| TYPES.contains(&sent.as_str()) || sent == "application/octet-stream";

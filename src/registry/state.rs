@@ -256,7 +256,7 @@ impl RegistryState {
         ];
         for ((more, used, limit, unit, setting), allowance) in limits.into_iter().zip(allowances) {
             if more > 0 && !allowance.admit(owner, more, (used, limit)) {
-                let why = format!("The registry is full: it holds {used} {unit} (limit: {setting})");
+                let why = format!("The registry is full: it holds {used} {unit}, and its limit is set by {setting}");
                 let kept =
                     if used + more <= limit { ". The remaining capacity is reserved for other principals" } else { "" };
                 return Err(errors::not_permitted(why + kept));

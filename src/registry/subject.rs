@@ -55,7 +55,7 @@ pub(crate) fn check(subject: &str, is_scope: bool) -> Result<(), WebError> {
     let why = if subject.len() > BYTES_MAX {
         "it is longer than 1024 bytes"
     } else if subject.chars().any(char::is_control) {
-        "it contains a control character"
+        "the name contains a control character"
     } else if matches!(name, "__GLOBAL" | RESERVED_NAME) || !is_scope && context == GLOBAL_CONTEXT {
         "the name is reserved"
     } else if normalized(subject) != subject {

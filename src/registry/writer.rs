@@ -127,7 +127,9 @@ impl TopicWriter {
         let queued = queue.try_send(Box::new(WaitingWrite { decide, outcome: None, caller }));
         queued.map_err(|_| WebError::new(42901, "Too many pending writes; try again later"))?;
         let outcome = env.timeout(timeout + REQUEST_TIMEOUT, outcome).await;
-        let outcome = outcome.ok_or_else(|| errors::timed_out("the write was queued behind other writes"))?;
+        let outcome = outcome.ok_or_else(|| {
+            errors::timed_out("the write did not complete in time, because earlier writes were still pending")
+        })?;
         outcome.unwrap_or_else(|_| Err(WebError::new(50001, "The write failed; see the broker log")))
     }
 }

@@ -140,12 +140,12 @@ impl RestInstances {
             return Err(WebError::new(40902, format!("Consumer instance {name} already exists in group {group}.")));
         }
         let slot = self.slots.try_take(&key.principal, 1).ok_or_else(|| {
-            let why = format!("This node allows {most} consumer instances (ottla.rest.consumer.instances.max)");
+            let why = format!("This node allows at most {most} consumer instances (ottla.rest.consumer.instances.max)");
             WebError::new(
                 42901,
                 format!(
-                    "Too many consumer instances. {why}. Each principal is limited to 80% of the instances not used by \
-                     other principals."
+                    "Too many consumer instances. {why}. One principal can use up to 80% of the capacity that other \
+                     principals leave free."
                 ),
             )
         })?;

@@ -35,7 +35,9 @@ impl WorkBudget {
         self.text_bytes += bytes;
         if self.text_bytes > self.text_bytes_max {
             let most = self.text_bytes_max;
-            return Err(SchemaError(format!("the record exceeds {most} bytes as JSON (see ottla.memory.bytes)")));
+            return Err(SchemaError(format!(
+                "the record exceeds {most} bytes when converted to JSON (the limit depends on ottla.memory.bytes)"
+            )));
         }
         self.spend(1 + bytes / 16)
     }
@@ -46,7 +48,8 @@ impl WorkBudget {
         if self.is_used_up() {
             let most = self.steps_max;
             return Err(SchemaError(format!(
-                "too complex to process: the limit is {most} steps (ottla.registry.work.steps.max)"
+                "the schema or record is too complex: it needs more than {most} steps to process \
+                 (ottla.registry.work.steps.max)"
             )));
         }
         Ok(())

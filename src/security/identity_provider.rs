@@ -138,9 +138,9 @@ fn unsigned_token_rules(settings: &BrokerSettings, entry: &LoginEntry) -> Result
     let is_named = is_class(&settings.sasl_server_callback_handler_class, "UnsecuredValidatorCallbackHandler");
     if !is_named && !entry.options.keys().any(|option| option.starts_with("unsecured")) {
         return Err(format!(
-            "OAUTHBEARER has no token validator and would accept any unsigned token. For production, set \
-             sasl.server.callback.handler.class to org.apache.kafka.common.security.oauthbearer.{VALIDATOR}. To allow \
-             unsigned tokens for testing, add a JAAS option such as unsecuredLoginStringClaim_sub"
+            "OAUTHBEARER requires a token validator. Set sasl.server.callback.handler.class to \
+             org.apache.kafka.common.security.oauthbearer.{VALIDATOR}. For testing only, you can accept unsigned \
+             tokens instead by adding a JAAS option such as unsecuredLoginStringClaim_sub"
         ));
     }
     let option = |name: &str, default: &'static str| {

@@ -210,8 +210,8 @@ impl SecuritySettings {
         for OutgoingSecurity { listener, tls, credentials, .. } in [&self.to_brokers, &self.to_controllers] {
             if let Some(Credentials::Missing(why)) = credentials.load().as_deref() {
                 warnings.push(format!(
-                    "{why}. As a result, this node cannot form a cluster with other nodes, and share groups cannot \
-                     write to dead-letter topics"
+                    "{why}. This node cannot authenticate its inter-broker connections, which it needs to form a \
+                     cluster and to write to share groups' dead-letter topics"
                 ));
             }
             let own = self.listeners.get(listener).and_then(|listener| listener.tls.as_ref());

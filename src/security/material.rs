@@ -113,7 +113,7 @@ fn secret(text: &str) -> Secret {
 impl MaterialReader<'_> {
     fn file(&mut self, key: &str, path: &str) -> Result<Vec<u8>, String> {
         // A text in PEM that was given for a path may hold a key.
-        let shown = if path.contains("-BEGIN ") { "(PEM content instead of a path)" } else { path };
+        let shown = if path.contains("-BEGIN ") { "(hidden: the value is PEM content, not a path)" } else { path };
         let bytes = (self.around.read_file)(path).map_err(|why| format!("{key}={shown}: {why}"))?;
         self.seen.push(bytes.clone());
         Ok(bytes)

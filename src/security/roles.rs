@@ -99,8 +99,8 @@ pub fn check_acl(Acl { pattern, rule }: &Acl) -> Result<(), String> {
                 RoleMembership::new(role, &pattern.name)?;
             }
             Err(format!(
-                "ACLs for {} define role membership. They must have permission Allow, operation All, host *, resource \
-                 type User and pattern type Literal",
+                "{} is reserved for ACLs that list a role's members. Such an ACL must allow operation All from host * \
+                 on a literal User resource",
                 rule.principal
             ))
         }

@@ -52,7 +52,7 @@ pub fn identity(bytes: &[u8], passwords: &StorePasswords) -> Result<TlsIdentity,
             .keys
             .into_iter()
             .next()
-            .ok_or("no private key with a certificate found")?
+            .ok_or("the keystore contains no private key with a certificate")?
     };
     Ok(TlsIdentity { chain, key: PrivateKeyDer::Pkcs8(key.into()) })
 }

@@ -143,7 +143,9 @@ impl Trust {
                     return Err(refused("a certificate in the chain is signed with MD5 or another insecure algorithm"));
                 }
                 Strength::Weak if self.is_of_system && role == OtherSide::Server => {
-                    return Err(refused("a certificate from a public CA is signed with SHA-1"));
+                    return Err(refused(
+                        "a certificate is signed with SHA-1, which is not accepted with the system truststore",
+                    ));
                 }
                 Strength::Weak | Strength::Good => {}
             }

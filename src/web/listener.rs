@@ -134,7 +134,9 @@ impl WebListener {
                     .into());
             }
             Some(false) if !logins.allows_plain() => {
-                return Err("use https, because the Kafka listeners in ottla.http.login.listeners require TLS".into());
+                return Err("the address must use https: logins go through the Kafka listeners in \
+                    ottla.http.login.listeners, which require TLS"
+                    .into());
             }
             _ => {}
         }
@@ -198,7 +200,8 @@ impl WebClient {
         let mut stream: Box<dyn Duplex> = Box::new(WatchedStream { first: Some(first), stream, connection });
         if first == HANDSHAKE {
             let tls = self.listener.logins.tls().ok_or(
-                "the client uses HTTPS, but HTTPS is disabled because no Kafka listener provides TLS settings",
+                "the client uses HTTPS, but HTTPS is disabled: it reuses a Kafka listener's TLS settings, and none are \
+                 available",
             )?;
             let refused = |why: &String| tracing::info!(peer = %self.peer, "HTTP connection closed: {why}");
             (stream, self.channel.certified) = tls.accept_any_client(stream).await.inspect_err(refused)?;

@@ -283,7 +283,9 @@ impl WebLogins {
             Some(id) => TokenRules { audiences: vec![id.into()], ..TokenRules::clone(rules) }.holder(token, now_ms),
             None => rules.holder(token, now_ms),
         });
-        let holder = holders.reduce(Result::or).ok_or_else(|| format!("no listener in {KEY} validates tokens"))??;
+        let holder = holders
+            .reduce(Result::or)
+            .ok_or_else(|| format!("bearer tokens require OAUTHBEARER on a listener in {KEY}"))??;
         let basis = LoginBasis::Token { expires_ms: holder.expires_ms };
         Ok(ProvenLogin { principal: Principal::of_token(&holder), basis })
     }

@@ -34,8 +34,9 @@ pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> 
         ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
     }
     let hashes: Option<Vec<u128>> = hashes.iter().map(|hash| from_hex(hash)).collect();
-    let (salt, hashes) =
-        from_hex(&salt).zip(hashes).ok_or_else(|| invalid("malformed salt or record key hash in the request"))?;
+    let (salt, hashes) = from_hex(&salt)
+        .zip(hashes)
+        .ok_or_else(|| invalid("malformed job request: the record key hashes and their salt must be hexadecimal"))?;
     if hashes.is_empty() == erases || hashes.len() > JOB_KEYS_MAX {
         return Err(invalid(format!(
             "an erasure job requires 1 to {JOB_KEYS_MAX} record keys; other job types do not accept record keys"
@@ -51,7 +52,7 @@ pub(super) async fn give(ctx: &Context, job: StartJob) -> Result<u32, ApiError> 
         };
         let (keys, topic) = (hashes.len(), topic.map_or(0, |topic| topic.id.0));
         let id = services.metadata.give_order(NewJob { action, salt, topic, hashes, ends }).await?;
-        log.note(format_args!("job {id} started: {action:?}, topic {name:?}, {keys} record keys"));
+        log.note(format_args!("job {id} started: type {action:?}, topic {name:?}, {keys} record keys"));
         Ok(id)
     });
     change.await
@@ -70,12 +71,14 @@ fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option
     let topic = image.topics.by_name(name).ok_or_else(unknown)?;
     if matches!(action, JobAction::Erase | JobAction::EraseAndRetire) && internal_topics::is_internal(name) {
         return Err(invalid(format!(
-            "cannot erase keys from {name}, which stores coordinator state. Delete the group or its offsets instead"
+            "cannot erase records from {name}: it is an internal topic that stores coordinator state. Delete the group \
+             or its offsets instead"
         )));
     }
     if matches!(action, JobAction::Erase | JobAction::EraseAndRetire) && name == JOB_ARCHIVE_TOPIC {
         return Err(invalid(format!(
-            "cannot erase keys from {name}: this internal topic records completed jobs and is needed for safe restores"
+            "cannot erase records from {name}: it is the internal topic that stores completed jobs, and restores \
+             depend on it"
         )));
     }
     if action != JobAction::Erase && !is_encrypted(services, &image, name) {
@@ -121,7 +124,8 @@ pub(super) async fn list(ctx: &Context, asked: JobsInquiry) -> Result<JobList, A
     let all = JobPageInquiry { with_hashes: true, ..JobPageInquiry::default() };
     let JobPage { cluster_id, orders: jobs, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
     if next.is_some() && asked.id.is_none() {
-        let why = "the job list is too large for this version of the `ottla` CLI. Use the same version as the broker";
+        let why = "the list of erasure and encryption jobs needs several responses, but this `ottla` CLI reads only \
+            one. Use a CLI of the same version as the broker";
         return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
     }
     Ok(JobList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders: jobs })

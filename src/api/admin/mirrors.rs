@@ -18,7 +18,10 @@ pub(super) async fn command(ctx: &Context, command: MirrorCommand) -> Result<Vec
         MirrorAction::Alter(_) => "altered".to_owned(),
         MirrorAction::Delete => "deleted".to_owned(),
         MirrorAction::DropDiverged(topics) => {
-            format!("received a command to delete diverged records from {} topics", topics.len())
+            format!(
+                "accepted a command to truncate {} topics to the point where they diverged from the source",
+                topics.len()
+            )
         }
         other => format!("received command {other:?}"),
     };

@@ -43,14 +43,15 @@ pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<Rebuild
     if asked.starts && !matches!(standing, TierStanding::Rebuilding(_)) {
         if matches!(standing, TierStanding::Adopted(_)) {
             return Err(invalid(
-                "this cluster has not taken ownership of the tiered storage bucket yet. Run `ottla status` to see why",
+                "cannot rebuild the manifest: this cluster has not finished taking over the tiered storage bucket. Run \
+                 `ottla status` to see why",
             ));
         }
         check_features(metadata, [&TIER_INDEXES])?;
         if !image.tier.is_used() {
             return Err(invalid(
-                "this cluster has never used the tiered storage bucket. To restore a lost cluster, run `ottla \
-                 restore-cluster`",
+                "there is no manifest to rebuild: this cluster has never used the tiered storage bucket. If the bucket \
+                 belongs to a lost cluster, restore that cluster with `ottla restore-cluster`",
             ));
         }
         check_rebuild_fits(&image, ctx.services.env.memory().shares().limit_bytes)?;
@@ -76,17 +77,22 @@ fn check_rebuild_fits(image: &ClusterImage, memory_bytes: usize) -> Result<(), A
 }
 
 fn rebuild_obstacle(runs: u64, memory_bytes: u64) -> Option<String> {
-    let (needed, listed) =
-        (2 * REBUILT_RUN_BYTES * runs, format!("tiered storage holds {} offset ranges", grouped(runs)));
+    let (needed, listed) = (
+        2 * REBUILT_RUN_BYTES * runs,
+        format!("the tiered storage manifest would have to list {} offset ranges", grouped(runs)),
+    );
     if runs > REBUILT_RUNS_MAX {
         let most = grouped(REBUILT_RUNS_MAX);
         return Some(format!(
-            "{listed}, but the manifest can only be rebuilt for up to {most}. Delete old records to get below the \
-             limit, or restore the damaged objects in the bucket"
+            "{listed}, but a rebuild supports at most {most} ranges. Delete old records to reduce the number of \
+             ranges, or restore the damaged objects in the bucket"
         ));
     }
     (needed > memory_bytes).then(|| {
-        format!("{listed}. To rebuild the manifest, raise ottla.memory.bytes to {} on every broker", byte_size(needed))
+        format!(
+            "{listed}, which needs more memory. Raise ottla.memory.bytes to {} on every broker, then retry the rebuild",
+            byte_size(needed)
+        )
     })
 }
 

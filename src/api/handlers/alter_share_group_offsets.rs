@@ -42,7 +42,7 @@ pub async fn handle(ctx: &Context, request: AlterShareGroupOffsetsRequest) -> Re
         let set = listed(set.filter_map(|(id, offset)| {
             Some(format!("{}-{}={offset}", image.topics.by_id(id.topic)?.name, id.partition))
         }));
-        log.unless(set.is_empty()).note(format_args!("share group {group:?} offsets set: {set}"));
+        log.unless(set.is_empty()).note(format_args!("share group {group:?} offsets set to {set}"));
         let topics = request.topics.into_iter().map(|topic| {
             let id = image.topics.by_name(&topic.topic_name).map_or(TopicId::ZERO, |known| known.id);
             let partitions = topic.partitions.iter().map(|partition| {

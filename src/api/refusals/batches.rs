@@ -120,9 +120,9 @@ fn out_of_turn(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &
     if refused.code == ErrorCode::InvalidProducerEpoch {
         let newer = known
             .filter(|known| known.epoch > epoch)
-            .map(|known| format!(", which has already seen epoch {}", known.epoch));
+            .map(|known| format!(", but the partition already has records from its epoch {}", known.epoch));
         let (why, newer) = (reason_of(refused.code).map_or("", |(_, why)| why), newer.unwrap_or_default());
-        return format!("Producer {id} sent epoch {epoch} to {name}{newer}. {why}").into();
+        return format!("Producer {id} sent a batch with epoch {epoch} to {name}{newer}. {why}").into();
     }
     let expected = known.map(|known| if known.epoch == epoch { known.last_sequence.wrapping_add(1).max(0) } else { 0 });
     let expected = expected.map_or("a different number".into(), |expected| expected.to_string());
@@ -138,7 +138,9 @@ fn invalid(topic: &Topic, _: &Partition, sent: SentBatch, refused: &AppendRefuse
     let why = match refused.code {
         ErrorCode::InvalidRequiredAcks => "acks must be 0, 1 or -1",
         ErrorCode::UnsupportedCompressionType => "its compression type is unknown or requires a newer Produce version",
-        ErrorCode::TransactionalIdAuthorizationFailed => "it is transactional, but the request has no transactional ID",
+        ErrorCode::TransactionalIdAuthorizationFailed => {
+            "the batch is transactional, but the request has no transactional ID"
+        }
         ErrorCode::InvalidTxnState | ErrorCode::TransactionAbortable => {
             "it is not part of the producer's current transaction"
         }

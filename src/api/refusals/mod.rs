@@ -94,8 +94,8 @@ impl Services {
         let explain = || match user {
             Some(user) if is_mismatch => format!("Authentication failed for user {user}: wrong password"),
             None if is_mismatch => {
-                "Authentication failed: the user or token does not exist for this SASL mechanism. For a delegation \
-                 token, the password may also be wrong"
+                "Authentication failed: the user or token does not exist, the user has no credentials for this SASL \
+                 mechanism, or the token's HMAC is wrong"
                     .into()
             }
             Some(user) => format!("Authentication failed for user {user}: {why}"),
@@ -226,7 +226,7 @@ fn reason_of(code: ErrorCode) -> Option<(Option<ResourceType>, &'static str)> {
         }
         ErrorCode::GroupMaxSizeReached => (group, "The group has reached the maximum size that the broker allows"),
         ErrorCode::InconsistentGroupProtocol => {
-            (group, "The member has no protocol or partition.assignment.strategy in common with the group")
+            (group, "The member's protocol does not match the group's. Check partition.assignment.strategy")
         }
         ErrorCode::InvalidSessionTimeout => (
             group,
@@ -236,7 +236,7 @@ fn reason_of(code: ErrorCode) -> Option<(Option<ResourceType>, &'static str)> {
         ErrorCode::UnsupportedAssignor => (group, "The broker does not support the member's group.remote.assignor"),
         ErrorCode::OffsetMetadataTooLarge => (group, "The offset commit metadata exceeds offset.metadata.max.bytes"),
         ErrorCode::IllegalSaslState => {
-            (None, "The client sent an unexpected SASL request: the listener might not use SASL")
+            (None, "The client sent an unexpected SASL request. Check that its security.protocol matches the listener")
         }
         ErrorCode::UnsupportedVersion => (None, "The request requires a feature that is not enabled on this cluster"),
         _ => return None,

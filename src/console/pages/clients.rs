@@ -29,8 +29,11 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
         }
     };
     let (now_ms, used) = (visit.now_ms(), |client: &ConnectedClient| client.topics.get(topic).copied());
-    let nobody =
-        if found.is_everybodys { "No connected clients use this topic" } else { "None of your clients use this topic" };
+    let nobody = if found.is_everybodys {
+        "No connected clients use this topic"
+    } else {
+        "No clients authenticated as you use this topic"
+    };
     let table = with_identity(Listing::titled("Clients", &found.clients), visit)
         .column("Activity", |client| uses(&used(client).unwrap_or_default()))
         .number("Produced", |client| used(client).map(|used| used.written_bytes).filter(|bytes| *bytes > 0), byte_size)
@@ -67,8 +70,10 @@ async fn list(visit: Visit) -> PageOutcome {
 
 async fn show(visit: Visit) -> PageOutcome {
     let [principal, id, software] = ["principal", "id", "software"].map(|part| visit.exact(part).unwrap_or_default());
-    let host =
-        visit.text("host").parse().map_err(|_| PageFailure::invalid("The URL has no valid client IP address"))?;
+    let host = visit
+        .text("host")
+        .parse()
+        .map_err(|_| PageFailure::invalid("The 'host' parameter in the URL must be an IP address"))?;
     let (principal, client_id) = (Some(principal.to_owned()), Some(id.to_owned()));
     let inquiry = ClientsInquiry { principal, client_id, host: Some(host), ..ClientsInquiry::default() };
     let kafka = visit.client();

@@ -95,7 +95,7 @@ fn alarms(mirror: &MirrorFacts) -> Markup {
             }
         }
         @if let Some(notice) = mirror.sync.as_ref().and_then(|sync| sync.stop_waits_for.as_ref()) {
-            @let sentence = format!("Mirror {}: cutover is waiting", mirror.name);
+            @let sentence = format!("Mirror {}: cutover is waiting and cannot complete yet", mirror.name);
             (banner(Tone::Warn, &sentence, html! { p { (name(&words::notice(notice))) "." } }))
         }
     }

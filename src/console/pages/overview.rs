@@ -137,7 +137,7 @@ fn first_steps(visit: &Visit, status: &ClusterStatus) -> Markup {
                 }
                 li {
                     h3 { "Produce a record" }
-                    p { "With any Kafka client, or from the command line:" }
+                    p { "Use any Kafka client, or run this command:" }
                     (command(&format!("echo hello | ottla produce orders{flag}")))
                 }
                 li {

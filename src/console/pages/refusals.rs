@@ -43,7 +43,7 @@ async fn list(visit: Visit) -> PageOutcome {
         "No rejected requests",
         html! { p {
             "When a client is missing an ACL, fails to authenticate, exceeds a quota or sends an oversized batch, "
-            "the reason appears here, along with the command to fix it."
+            "the reason appears here, along with a command that fixes the problem."
         } },
     ))
     .render(&visit);
@@ -61,7 +61,8 @@ async fn list(visit: Visit) -> PageOutcome {
         .summary(html! {
             (counted(count, "rejected request")) " since the brokers started "
             (time_span(now_ms - found.since_ms)) " ago"
-            @if found.left_out > 0 { ". The list is full, so it omits " (grouped(found.left_out)) " of them" }
+            @if found.left_out > 0 { ". The list reached its size limit and omits " (grouped(found.left_out)) " of \
+                them" }
         })
         .body(body)
         .live()

@@ -35,7 +35,7 @@ async fn list(visit: Visit) -> PageOutcome {
     let scope = if is_operator { "topics you can describe" } else { "topics you can read" };
     let nothing = html! {
         p {
-            "While a transaction is open, consumers with isolation.level=read_committed wait at its first offset. "
+            "Consumers with isolation.level=read_committed cannot read past the start of an open transaction. "
             "This page lists open transactions and the groups they block. It covers only " (scope) "."
         }
     };

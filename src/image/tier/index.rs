@@ -199,7 +199,11 @@ impl IndexRecord {
                 span: fields.optional(take_span)?.map(Arc::new),
             },
             3 => IndexRecord::PackSearched { id: fields.uuid()?, order: fields.u32()? },
-            _ => return Err(MalformedMetadata("unknown tier index record type: written by a newer release")),
+            _ => {
+                return Err(MalformedMetadata(
+                    "a tiered storage index entry has an unknown type: it was written by a newer release",
+                ));
+            }
         })
     }
 }

@@ -137,7 +137,11 @@ impl TierRecord {
             8 => TierRecord::Replace { id: take_log(fields)?, run: Run::decode(fields)? },
             9 => TierRecord::Adopt { id: take_log(fields)?.1 },
             10 => TierRecord::Remove { id: take_log(fields)? },
-            _ => return Err(MalformedMetadata("unknown tier record type: written by a newer release")),
+            _ => {
+                return Err(MalformedMetadata(
+                    "a metadata record for tiered storage has an unknown type: it was written by a newer release",
+                ));
+            }
         })
     }
 }
@@ -194,5 +198,8 @@ fn take_log(fields: &mut FieldReader<'_>) -> Result<RemoteId, MalformedMetadata>
 
 /// The value whose index is the next byte.
 fn one_of<T: Copy>(values: [T; 3], fields: &mut FieldReader<'_>) -> Result<T, MalformedMetadata> {
-    values.get(usize::from(fields.u8()?)).copied().ok_or(MalformedMetadata("unknown value in a tier record"))
+    values
+        .get(usize::from(fields.u8()?))
+        .copied()
+        .ok_or(MalformedMetadata("a metadata record for tiered storage has an unknown state or kind"))
 }

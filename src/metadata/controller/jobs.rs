@@ -110,8 +110,8 @@ fn give(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32, Api
     let open_keys: usize = image.orders.open().map(|state| state.order.hashes.len()).sum();
     if kind.erases() && open_keys + hashes.len() > OPEN_KEYS_MAX {
         let why = format!(
-            "too many keys are waiting to be erased: {open_keys} are pending, and the limit is {OPEN_KEYS_MAX}. Wait \
-             for the unfinished jobs to complete (see `ottla erase --list`)"
+            "too many record keys are waiting to be erased: {open_keys} are pending, and the limit is {OPEN_KEYS_MAX}. \
+             Wait for the unfinished jobs to complete (see `ottla erase --list`)"
         );
         return Err(ApiError::new(ErrorCode::PolicyViolation, why));
     }

@@ -94,7 +94,7 @@ impl ControllerRequest for ManifestChange {
                 change_standing(image, after, standing)
             }
             ManifestChange::Standing { .. } => {
-                return Err(refused("another broker just updated the bucket's ownership record"));
+                return Err(refused("cannot update which cluster owns the bucket: another broker updated it first"));
             }
             ManifestChange::Adopt(bytes) => adopted(image, &bytes).map_err(refused)?,
         };
@@ -146,7 +146,9 @@ fn new_epochs(image: &ClusterImage) -> Vec<MetadataRecord> {
 
 fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, String> {
     if TierStanding::of(image) == TierStanding::Owner {
-        return Err("cannot import tiered storage metadata from a bucket that this cluster already owns".into());
+        return Err("cannot import tiered storage metadata: this cluster is already the bucket's owner, so there is \
+            nothing to take over"
+            .into());
     }
     let records = FieldReader::new(bytes).list(RECORD_BYTES_MIN, ClusterRecord::decode).map_err(|it| it.to_string())?;
     let is_allowed = |record: &ClusterRecord| match record.base() {
@@ -172,11 +174,13 @@ fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<Cluster
         || current.map(|it| it.place) != before.map(|it| it.place)
         || (!is_newest && (before.is_none() || !taken.is_empty()))
     {
-        return Err(format!("tiered storage index {number} was modified concurrently"));
+        return Err(format!("cannot update tiered storage index {number}: another update changed it first"));
     }
     let place = after.map(|it| it.place).filter(|place| Some(*place) != before.map(|it| it.place));
     if written.iter().chain(place.iter().map(|it| &it.pack)).any(|id| state(id) != Some(PackState::Begun)) {
-        return Err(format!("an upload for tiered storage index {number} was abandoned"));
+        return Err(format!(
+            "cannot update tiered storage index {number}: an upload that it needs is no longer in progress"
+        ));
     }
     let mut records = Vec::from_iter(place.map(|place| {
         let (job, bytes) = (image.orders.latest(), place.length);
@@ -222,7 +226,7 @@ fn changed_span(
     if let Some(added) = change.added.filter(|added| log.start < added.to && added.to <= log.end) {
         let is_taken = log.runs[..log.index_of(added.to)].iter().all(|run| taken.contains(&run.pack));
         if !is_taken || current.is_some() != change.had_span {
-            return Err("a partition's data in tiered storage changed while it was being indexed".into());
+            return Err("cannot update the tiered storage index: a partition's data changed during the update".into());
         }
         span = Some(match span {
             Some(span) => span.joined(&added),

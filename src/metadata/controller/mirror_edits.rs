@@ -116,16 +116,16 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
             if !Failback::was_abandoned(image, topic) && own.stops.first().is_some_and(|stop| stop.epoch >= epoch) =>
         {
             return Err(invalid(format!(
-                "this cluster has the newer records of topic {name}, because the last cutover was to this cluster. Run \
-                 the failback on the other cluster"
+                "this cluster has the newer records of topic {name}: it was the target of the last cutover. Run the \
+                 failback on the other cluster"
             )));
         }
         _ if topic.partitions.len() != taken.stops.len() => {
             let (here, there) = (topic.partitions.len(), taken.stops.len());
             return Err(invalid(format!(
-                "{name} has {here} partitions on this cluster, but had {there} on the source at cutover. Skip the \
-                 topic with --exclude, or copy it from scratch: back it up, delete it on this cluster, and rerun \
-                 --start"
+                "{name} has {here} partitions on this cluster, but had {there} on the source at cutover. To skip the \
+                 topic, use --exclude. To copy it from scratch, back it up and delete it on this cluster, then run the \
+                 command again"
             )));
         }
         _ => {}

@@ -163,7 +163,9 @@ impl MirrorRound<'_> {
 
     fn start(&mut self, patterns: TopicPatterns) -> Result<(), ApiError> {
         if self.definition.state == MirrorState::Stopping {
-            return Err(invalid("a cutover is in progress: wait for it to finish, or cancel it with --resume"));
+            return Err(invalid(
+                "a cutover is in progress: wait for it to finish, or use --resume to go back to mirroring",
+            ));
         }
         self.redefine(|definition| {
             definition.started.retain(|started| *started != patterns);
@@ -234,7 +236,7 @@ impl MirrorRound<'_> {
                 tracing::error!(
                     topic = source.name, order = order.id, %why,
                     "erased records may reappear: an earlier erasure job could not be applied to the newly mirrored \
-                     topic. Run the erasure again"
+                     topic. Run the erasure again on this cluster"
                 );
             }
         }
@@ -244,7 +246,8 @@ impl MirrorRound<'_> {
         if let [(first, _), others @ ..] = &self.closed(None)[..] {
             let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
             return Err(invalid(format!(
-                "the mirror is still copying {first}{more}. Stop mirroring first with --stop or --stop --force"
+                "the mirror is still copying {first}{more}. Stop mirroring first: run this command with --stop \
+                 instead, adding --force if necessary"
             )));
         }
         let image = self.round.image();
@@ -354,7 +357,9 @@ impl MirrorRound<'_> {
                 && (is_forced || note.failures.is_empty())
         };
         if stopping.len() != ends.len() || !stopping.iter().all(fits) {
-            return Err(invalid("the topics changed during the cutover"));
+            return Err(invalid(
+                "a mirrored topic was added, removed, given more partitions or failed during the cutover",
+            ));
         }
         let most = if sabotage::on(sabotage::StoppedOneByOne) { 1 } else { usize::MAX };
         for (topic, _) in stopping.iter().take(most) {

@@ -32,7 +32,10 @@ pub fn place_in(
     let staying = || image.brokers.iter().filter(|broker| !draining.contains(&broker.id));
     let capable: Vec<_> = staying().filter(|broker| required.unmet(image, broker.id).is_none()).cloned().collect();
     place(&capable, partitions, factor, seed).map_err(|why| {
-        let drained = format!("Draining brokers ({DRAIN_BROKERS}) are excluded: {}.", join_brokers(&draining));
+        let drained = format!(
+            "Brokers that are being drained ({DRAIN_BROKERS}) get no new replicas: {}.",
+            join_brokers(&draining)
+        );
         let incapable = required.check(image, staying().map(|broker| broker.id)).err();
         [Some(why), (!draining.is_empty()).then_some(drained), incapable]
             .into_iter()

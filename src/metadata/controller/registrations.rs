@@ -149,7 +149,7 @@ fn register(round: &mut Round, registration: Registration, clean: bool) -> Resul
     let Registration { id, incarnation, rack, endpoints, features, log_dirs, previous_epoch: _ } = registration;
     match removed_incarnation(round.image(), id) {
         Some(removed) if removed == incarnation => {
-            let why = format!("Broker {id} was drained and removed. It will rejoin the cluster if it is restarted.");
+            let why = format!("Broker {id} was drained and removed. To add it to the cluster again, restart it.");
             return Err(ApiError::new(ErrorCode::BrokerIdNotRegistered, why));
         }
         Some(_) => round.accept(vec![removal_record(id, None)]),

@@ -181,7 +181,7 @@ impl Claimant {
                 leading = self.quorum.wait_until_leading() => leading?,
             }
             let Err(why) = self.quorum.complete_voter_change().await else { return Ok(()) };
-            tracing::warn!(why, "cannot complete an interrupted quorum voter change, retrying");
+            tracing::warn!(why, "cannot complete an interrupted change to the quorum's voters, retrying");
             self.pause().await?;
         }
     }

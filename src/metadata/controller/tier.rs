@@ -105,14 +105,16 @@ impl ControllerRequest for ChangeTier {
             TierChange::Commit { pack, .. } if state_of(pack) == Some(PackState::Committed) => {
                 return Err(ApiError::new(
                     ErrorCode::DuplicateResource,
-                    format!("the upload of data object {pack} has already completed"),
+                    format!("duplicate commit: the upload of tiered storage object {pack} has already completed"),
                 ));
             }
             TierChange::Commit { pack, bytes, uploads, rewrites } => {
                 let is_late =
                     sabotage::on(sabotage::AbandonedPackCommitted) && state_of(pack) == Some(PackState::Abandoned);
                 let begun = image.tier.pack(pack).filter(|pack| pack.state == PackState::Begun || is_late);
-                let begun = *begun.ok_or_else(|| refused(format!("the upload of data object {pack} was abandoned")))?;
+                let begun = *begun.ok_or_else(|| {
+                    refused(format!("cannot commit tiered storage object {pack}: its upload is no longer in progress"))
+                })?;
                 let logs = uploads.iter().map(|it| it.id).chain(rewrites.iter().map(|it| it.id));
                 let topics = logs.fold(0, |bits, (_, id)| bits | topic_bit(id.topic));
                 decide(round, |_| {
@@ -141,7 +143,7 @@ impl ControllerRequest for ChangeTier {
             }
             TierChange::Owner { before, after } if image.tier.owner == before => claim(image, after),
             TierChange::Owner { .. } => {
-                return Err(refused("another broker just updated the bucket's ownership record"));
+                return Err(refused("cannot update which cluster owns the bucket: another broker updated it first"));
             }
         };
         decide(round, |_| Some(records));
@@ -176,7 +178,7 @@ fn decide(round: &mut Round, rule: impl FnOnce(&ClusterImage) -> Option<Vec<Tier
 
 fn begin(image: &ClusterImage, pack: PackId, job: u32, keys: Vec<(u64, TierKey)>) -> Result<Vec<TierRecord>, ApiError> {
     if let Some(other) = image.tier.owner.other {
-        return Err(refused(format!("another cluster owns the bucket (generation {other})")));
+        return Err(refused(format!("cannot upload: another cluster owns the bucket (ownership claim {other})")));
     }
     if image.tier.pack(pack).is_some() {
         return Err(refused(format!("data object {pack} already exists")));
@@ -184,7 +186,10 @@ fn begin(image: &ClusterImage, pack: PackId, job: u32, keys: Vec<(u64, TierKey)>
     // Its keys may be wrapped by the old root key.
     let is_missed = |state: &JobState| state.tier.is_some() || state.order.kind == JobKind::RotateRoot;
     if job > image.orders.latest() || image.orders.after(job).any(is_missed) {
-        return Err(refused("the upload is out of date: an erasure or key rotation job started after it was prepared"));
+        return Err(refused(
+            "cannot upload to tiered storage: the data was prepared before the latest erasure or key \
+             rotation job started",
+        ));
     }
     let new = keys.into_iter().filter(|(id, _)| image.tier.key(*id).is_none());
     let begun = TierRecord::Pack { id: pack, state: PackState::Begun, order: job, topics: 0, bytes: 0 };

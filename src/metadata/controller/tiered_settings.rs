@@ -53,12 +53,11 @@ pub(super) fn check_turning_off(
         "It is invalid to disable remote storage without deleting remote data. If you want to keep the remote data and \
          turn to read only, please set `remote.storage.enable=true,remote.log.copy.disable=true`. If you want to \
          disable remote storage and delete all remote data, please set \
-         `remote.storage.enable=false,remote.log.delete.on.disable=true`. To keep all records on the brokers instead, \
-         first set `ottla.tier.fetch.back=true`."
+         `remote.storage.enable=false,remote.log.delete.on.disable=true`. To copy the remote data back to the brokers \
+         before you disable remote storage, set `ottla.tier.fetch.back=true`."
     } else if has_runs() {
-        "The topic still has records in tiered storage. To copy them back to the brokers, keep \
-         `remote.storage.enable=true,ottla.tier.fetch.back=true` set. Try again when `ottla status` shows that none \
-         remain."
+        "The topic still has records in tiered storage. To copy them back to the brokers, the topic needs \
+         `remote.storage.enable=true,ottla.tier.fetch.back=true`. Try again when `ottla status` shows that none remain."
     } else {
         return Ok(());
     };
@@ -88,7 +87,10 @@ pub(super) fn check_default_policy(
     settings.extend(["local.retention.ms", "local.retention.bytes"].map(|key| (key.to_owned(), "-2".to_owned())));
     settings.extend(policy.map(|policy| (POLICY.to_owned(), policy.clone())));
     rules.check(ResourceKind::Topic, topic, &settings).map_err(|why| {
-        let advice = format!("Tiered topic {topic} inherits {DEFAULT_POLICY}. Set {POLICY}=delete on the topic first.");
+        let advice = format!(
+            "Tiered topic {topic} inherits {DEFAULT_POLICY}, so this change would apply to it. Set \
+             {POLICY}=delete on the topic first."
+        );
         ApiError::new(why.code, format!("{} {advice}", why.message))
     })
 }

@@ -71,7 +71,7 @@ pub async fn poll(tasks: ControllerTasks, quorum: RaftNode) {
         if levels != recorded
             && let Err(why) = tasks.requests.request(RecordVoterLevels(levels)).await
         {
-            tracing::debug!(%why, "cannot record the voters' feature levels");
+            tracing::debug!(%why, "cannot store the voters' feature levels in the cluster metadata");
         }
     }
 }

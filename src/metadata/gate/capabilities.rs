@@ -171,8 +171,8 @@ pub(crate) fn explain_missing(image: &ClusterImage, id: BrokerId, capability: Ca
             format!("{topics} requires {setting}, which is not set on broker {id}. Set it and restart that broker.")
         }
         None => format!(
-            "{topics} requires {setting}, but broker {id} runs a version that is too old (no {OTTLA_VERSION} feature). \
-             Upgrade node {id}."
+            "{topics} requires {setting}, but broker {id} is too old: it does not support the {OTTLA_VERSION} feature. \
+             Upgrade broker {id}."
         ),
     }
 }

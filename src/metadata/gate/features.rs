@@ -39,8 +39,7 @@ pub const TIERING: GatedFeature = GatedFeature {
     has_records: |image| image.tier.is_used(),
     ..row("tiered storage", LEVEL_0_1)
 };
-pub const TIER_INDEXES: GatedFeature =
-    row("tiered storage indexes or the archive of completed erasure jobs", LEVEL_TIER_INDEXES);
+pub const TIER_INDEXES: GatedFeature = row("tiered storage indexing or job archiving", LEVEL_TIER_INDEXES);
 pub const ENCRYPTION: GatedFeature =
     GatedFeature { topic_keys: &[ENCRYPT], broker_keys: &[ENCRYPT], ..row("topic encryption", LEVEL_0_1) };
 pub const MIRRORING: GatedFeature =
@@ -159,7 +158,7 @@ impl GatedFeature {
     /// Rejects the feature, naming the nodes, unless all of them support it. `is_used` is [`GatedFeature::is_used`].
     pub fn check(&self, nodes: &NodeLevels, is_used: impl FnOnce() -> bool) -> Result<(), ApiError> {
         nodes.check(self.level, is_used).map_err(|why| {
-            let message = format!("Cannot use {}: it requires {OTTLA_VERSION} {}, and {why}", self.name, self.level);
+            let message = format!("Cannot use {}: it requires {OTTLA_VERSION} {}, but {why}", self.name, self.level);
             ApiError::new(ErrorCode::InvalidRequest, message)
         })
     }

@@ -57,8 +57,8 @@ impl NodeLevels {
             _ => ("have", "them"),
         };
         Err(format!(
-            "{} {verb} not declared support for that level. Upgrade and start {pronoun}, or remove {pronoun} from the \
-             cluster.",
+            "{} {verb} not declared support for that feature level. Start {pronoun} with a newer release, or remove \
+             {pronoun} from the cluster.",
             older.join(", ")
         ))
     }
@@ -79,7 +79,9 @@ pub fn check_finalizable(level: i16) -> Result<(), String> {
     if level == 0 || (LEVEL_0_2..=LATEST_LEVEL).contains(&level) {
         return Ok(());
     }
-    Err(format!("The lowest level that can be finalized is {LEVEL_0_2}, and the highest is {LATEST_LEVEL}."))
+    Err(format!(
+        "The lowest level of this feature that can be finalized is {LEVEL_0_2}, and the highest is {LATEST_LEVEL}."
+    ))
 }
 
 /// What the voters that are not brokers declared when the controller last reached them.

@@ -284,7 +284,8 @@ pub(super) fn versioned(bytes: &[u8]) -> Result<FieldReader<'_>, MalformedMetada
     }
 }
 
-const UNKNOWN_VERSION: MalformedMetadata = MalformedMetadata("unknown value version: written by a newer release");
+const UNKNOWN_VERSION: MalformedMetadata =
+    MalformedMetadata("unknown metadata format version: the data was written by a newer release");
 
 pub(super) fn ended(fields: &FieldReader<'_>) -> Result<(), MalformedMetadata> {
     if fields.is_empty() { Ok(()) } else { Err(MalformedMetadata("trailing bytes after the last field")) }
@@ -351,7 +352,9 @@ fn membership(
     let configs = fields.list(4, |fields| Ok(fields.list(VOTER_BYTES, voter)?.into_iter().collect::<BTreeSet<_>>()))?;
     let nodes: BTreeMap<_, _> = fields.list(VOTER_BYTES, member)?.into_iter().collect();
     // A node that never joined has no configuration at all, which `Membership::new` accepts too.
-    Membership::new(configs, nodes).map_err(|_| MalformedMetadata("quorum voters do not match the member list"))
+    Membership::new(configs, nodes).map_err(|_| {
+        MalformedMetadata("the stored quorum configuration is inconsistent: its voters do not match its list of nodes")
+    })
 }
 
 fn bare_member(fields: &mut FieldReader<'_>) -> Result<(VoterId, Member), MalformedMetadata> {

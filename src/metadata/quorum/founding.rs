@@ -85,8 +85,9 @@ impl RaftNode {
         directory: KafkaUuid,
     ) {
         let advice = format!(
-            "confirm the new directory with ottla.confirmed.directory.id. In a container, set \
-             KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory}. If the container has no volume, use the value \"any\""
+            "accept the empty directory as its replacement with ottla.confirmed.directory.id. In a container, set \
+             KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory}. Without a volume, the directory ID changes in every new \
+             container, so use the value \"any\""
         );
         let is_unknown = async || self.is_unknown_to(others, &advice, Some(self.env.now() + ABSENT_TIMEOUT)).await;
         match self.await_founding(&Vec::from_iter(others.values().cloned())).await {
@@ -175,7 +176,11 @@ impl RaftNode {
         // A voter that hung and now refuses connections is being restarted.
         since.take_if(|(_, before)| *before > timeout);
         let (since, before) = since.get_or_insert_with(|| {
-            tracing::info!(missing, ?timeout, "waiting for quorum voters that may have the cluster metadata");
+            tracing::info!(
+                missing,
+                ?timeout,
+                "waiting for quorum voters that may have the cluster metadata, to avoid bootstrapping a second cluster"
+            );
             (self.env.now(), timeout)
         });
         *before = timeout;
@@ -255,17 +260,17 @@ impl RaftNode {
                 match self.sender.call(&peer, Some(other), &PeerRequest::KnowsSender, ASK_TIMEOUT).await {
                     Ok(PeerResponse::KnowsSender(true)) => {
                         self.stop_with_error(format!(
-                            "this node's metadata directory is empty, but controller {node} has heard of this \
-                             controller before. Without a record of its past votes, this node could vote twice in one \
-                             election. If the old directory is lost, {advice}"
+                            "this node's metadata directory is empty, but it is not a new controller (node {node} has \
+                             heard of this controller before). Without a record of its past votes, it could vote twice \
+                             in one election. If the old directory is lost, {advice}"
                         ));
                         return false;
                     }
                     Ok(PeerResponse::KnowsSender(false)) => drop(waiting.remove(&node)),
                     Ok(_) => tracing::warn!(controller = %node, "unexpected response from controller, retrying"),
                     Err(why) if !has_said => {
-                        tracing::info!(controller = %node, why, "this node's metadata directory was formatted \
-                            automatically, waiting for all controllers to confirm that this node is new");
+                        tracing::info!(controller = %node, why, "metadata directory was formatted automatically: \
+                            waiting for all controllers to confirm that this node has not lost an earlier one");
                     }
                     Err(_) => {}
                 }

@@ -28,8 +28,8 @@ const STRANGERS_MAX: usize = 64;
 /// How long a node without a quorum still answers the others, which may have to end because of it.
 const LAST_ANSWERS: Duration = Duration::from_secs(2);
 
-const REJOIN: &str = "run `ottla recover --rejoin` on this node. That command sets the node's metadata aside and keeps \
-                      its partition data";
+const REJOIN: &str = "run `ottla recover --rejoin` on this node. That command moves the node's metadata to a backup \
+    and keeps its partition data";
 
 /// What this node knows of its own history and of the other nodes'.
 pub struct HistoryGuard {
@@ -157,7 +157,7 @@ impl HistoryGuard {
         if let Some(exclusion) = meeting.exclusion() {
             let why = explain(exclusion, other.node);
             if let Err(error) = self.write(|row| row.exclusion = Some(why.clone())).await {
-                tracing::error!(%error, "cannot record on disk that this node is excluded from the quorum");
+                tracing::error!(%error, "this node must leave the quorum, but cannot save that state to disk");
             }
             self.end_reason.send_replace(Some(why));
         } else if other.node != self.node && meeting.costs_a_voter() {
@@ -174,8 +174,8 @@ impl HistoryGuard {
                 node = meeting.other.node,
                 %theirs,
                 own = %meeting.own,
-                "another node has a different metadata history: its metadata log has diverged from this node's. \
-                 Rejecting that node's messages"
+                "rejecting messages from a peer: that node has a different metadata history (its metadata log has \
+                 diverged from the local log)"
             );
         }
     }
@@ -185,9 +185,9 @@ impl HistoryGuard {
         let mut lost = self.lost_voters.lock();
         if lost.insert(node) && lost.len() * 2 >= voters {
             let why = format!(
-                "no quorum is possible, because controllers {lost:?} have a different metadata history (their logs \
-                 have diverged from this node's). To keep this node's metadata, stop the other controllers and run \
-                 `ottla recover` on a controller with the same metadata. To discard this node's metadata, {REJOIN}"
+                "cannot form a quorum: controllers {lost:?} have a different metadata history (their logs have \
+                 diverged from this node's). To keep this node's metadata, pick one controller that has it, stop the \
+                 others, and run `ottla recover` there. To discard this node's metadata, {REJOIN}"
             );
             let (env, lost, end_reason) = (self.env.clone(), self.lost_voters.clone(), self.end_reason.clone());
             self.env.spawn(async move {
@@ -212,13 +212,13 @@ impl HistoryGuard {
 fn explain(exclusion: Exclusion, node: i32) -> String {
     match exclusion {
         Exclusion::Superseded => format!(
-            "controller {node} has a different metadata history: `ottla recover` has replaced this node's quorum with \
-             a new one. To join the new quorum, {REJOIN}"
+            "controller {node} has a different metadata history: it belongs to a new quorum created by `ottla \
+             recover`, and this node still has the old metadata log. To join the new quorum, {REJOIN}"
         ),
         Exclusion::FoundedInError => format!(
-            "controller {node} has a different metadata history. While it was unavailable, this node and others \
-             bootstrapped a new, empty cluster. To keep the new cluster, run `ottla recover` on this node. To return \
-             to the original cluster, {REJOIN}"
+            "controller {node} has a different metadata history: this node and others bootstrapped a new, empty \
+             cluster while that controller was unavailable. To discard the original cluster and keep the new one, run \
+             `ottla recover` on this node. To return to the original cluster, {REJOIN}"
         ),
     }
 }

@@ -114,7 +114,11 @@ impl Sender {
             && !sabotage::on(sabotage::HistoryUnchecked)
             && !self.guard.admits(provenance, true).await
         {
-            return Err(CallFailed::Other(format!("{}: the node has a different metadata history", peer.address())));
+            return Err(CallFailed::Other(format!(
+                "{}: response ignored: the node has a different metadata history (its \
+                 metadata log has diverged from the local log)",
+                peer.address()
+            )));
         }
         Ok(answer)
     }
@@ -129,7 +133,8 @@ impl Sender {
         let is_empty = request.last_log_id.is_none_or(|last| last.index == 0);
         if is_empty && (self.is_founded() || *self.founding.lock() == Founding::TooFew) {
             return Err(format!(
-                "{} will not vote for a candidate with an empty log: the cluster may already have metadata",
+                "{} will not vote for a candidate with an empty log: electing it could overwrite existing cluster \
+                 metadata",
                 self.me
             ));
         }
@@ -297,7 +302,7 @@ impl RaftNetworkV2<QuorumTypes> for MemberConnection {
         match self.call(PeerRequest::Transfer(request), option.hard_ttl()).await? {
             PeerResponse::Transfer(true) => Ok(Ok(())),
             PeerResponse::Transfer(false) => {
-                Err(Failed::from_string(format!("{}: rejected the leadership transfer", self.target)).into())
+                Err(Failed::from_string(format!("voter {} rejected the leadership transfer", self.target)).into())
             }
             _ => Err(self.mismatch().into()),
         }

@@ -52,7 +52,7 @@ impl RaftNode {
             }
         }
         if let Some(to) = to.filter(|to| *to != self.sender.me) {
-            return Err(format!("this node is {}, not {to}", self.sender.me));
+            return Err(format!("the request was addressed to voter {to}, but this node is {}", self.sender.me));
         }
         match request {
             PeerRequest::KnowsSender => {
@@ -62,7 +62,7 @@ impl RaftNode {
             }
             PeerRequest::Provenance => Ok(self.provenance()),
             PeerRequest::Pull(_) | PeerRequest::PullInPieces(_) if from == self.sender.me => {
-                Err("this node received its own request".into())
+                Err("this node sent a metadata fetch request to itself: check the controller addresses".into())
             }
             PeerRequest::Pull(pull) => Ok(PeerResponse::Pull(self.pulled(from, pull, false).await)),
             PeerRequest::PullInPieces(pull) => Ok(PeerResponse::Pull(self.pulled(from, pull, true).await)),

@@ -38,7 +38,7 @@ use ottla_image::history::History;
 use ottla_peer::{Address, Connector};
 
 /// How an operator confirms the empty directory of a static voter.
-const FORMAT_ADVICE: &str = "clear the directory and run `ottla storage format`";
+const FORMAT_ADVICE: &str = "delete the contents of the new metadata directory and run `ottla storage format`";
 
 /// The settings and the store of a quorum node.
 pub struct QuorumOptions {

@@ -174,7 +174,7 @@ impl StoredMetadata {
         if let (Some(committed), Some(last)) = (self.committed, previous.or(self.purged).or(self.snapshot))
             && committed > last
         {
-            self.wrong.push(format!("entry {committed} is committed, but the log ends at {last}"));
+            self.wrong.push(format!("entry {committed} is committed, but the metadata log ends at entry {last}"));
         }
     }
 

@@ -52,7 +52,7 @@ impl V2Call {
 
     /// The partition in the path, if the route has one.
     pub fn partition(&self) -> Result<Option<i32>, WebError> {
-        let refused = |text| WebError::new(40402, format!("Partition {text} not found: expected a number."));
+        let refused = |text| WebError::new(40402, format!("Invalid partition {text}: expected a number."));
         self.parameters.get(1).map(|text| text.parse().map_err(|_| refused(text))).transpose()
     }
 }

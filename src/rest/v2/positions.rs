@@ -38,7 +38,7 @@ pub(super) async fn commit(mut call: V2Call) -> V2Answer {
 pub(super) async fn committed(mut call: V2Call) -> V2Answer {
     let (instance, body) = (instance_of(&call)?, call.body().await?);
     if body == Json::Null {
-        return Err(WebError::new(40402, "Partition not found: the request body must list the partitions."));
+        return Err(WebError::new(40402, "No partitions specified: the request body must list the partitions."));
     }
     let names = fields::partitions(&body)?;
     let found = instance.turn(&call.proxy.env).await?.consumer.committed(&names).await.map_err(instance_error)?;
@@ -56,7 +56,7 @@ pub(super) async fn seek(mut call: V2Call) -> V2Answer {
     let (instance, body) = (instance_of(&call)?, call.body().await?);
     let fields = BodyFields::of(&body, &["offsets", "timestamps"])?;
     if body == Json::Null {
-        return Err(fields.wrong("offsets", "be specified unless timestamps is set"));
+        return Err(fields.wrong("offsets", "be specified unless the timestamps field is set"));
     }
     let mut targets = BTreeMap::new();
     for entry in fields.objects("offsets", OFFSET_FIELDS)?.unwrap_or_default() {

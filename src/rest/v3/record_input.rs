@@ -161,9 +161,10 @@ fn schema(schema_type: Option<SchemaType>, fields: &mut ObjectFields) -> Result<
         (Some(schema_type), Some(text), None, None) => Ok(SchemaSource::Text(schema_type, text)),
         (None, None, Some(id), None) => Ok(SchemaSource::Id(id)),
         (None, None, None, version) => Ok(SchemaSource::Version(version.filter(|version| *version != -1))),
-        (Some(_), None, _, _) => {
-            Err(fields.invalid("type", "requires the schema field. To use a registered schema, omit the type field"))
-        }
+        (Some(_), None, _, _) => Err(fields.invalid(
+            "type",
+            "is only valid together with the schema field. Omit it to use a schema that is already registered",
+        )),
         (None, Some(_), None, None) => Err(fields.invalid("schema", "requires type")),
         (_, _, Some(_), _) => Err(fields.invalid("schema_id", "cannot be used with schema_version or schema")),
         (_, Some(_), None, Some(_)) => Err(fields.invalid("schema_version", "cannot be used with schema")),

@@ -168,7 +168,10 @@ impl<'a> AvroDecoder<'a> {
     fn pay(&mut self) -> Result<(), SchemaError> {
         let text_bytes = self.out.len() - self.start;
         if text_bytes > self.text_bytes_max {
-            return Err(SchemaError(format!("the record exceeds {} bytes as JSON", self.text_bytes_max)));
+            return Err(SchemaError(format!(
+                "the record exceeds {} bytes when converted to JSON",
+                self.text_bytes_max
+            )));
         }
         let unpaid = text_bytes - std::mem::replace(&mut self.paid_bytes, text_bytes);
         self.budget.spend_text(unpaid)

@@ -41,7 +41,7 @@ pub(super) fn check_all(types: &AvroTypes, budget: &mut WorkBudget) -> Result<()
                 let (value, wanted) = (default.to_string(), types[field.type_id].label());
                 let [name, value, wanted, record] = [&field.name, &value, wanted, node.label()].map(clipped);
                 return Err(SchemaError(format!(
-                    "Invalid default for field {name}: {value} not a {wanted} (in the record {record})"
+                    "Invalid default for field {name}: {value} not a {wanted} (in record type {record})"
                 )));
             }
         }

@@ -96,7 +96,9 @@ impl<'a> AvroEncoder<'a> {
         let labels = || branches.iter().map(|&id| types[id].label());
         let refusal = |cause: &str| {
             let labels = Vec::from_iter(labels().take(20).map(clipped)).join(", ");
-            SchemaError(format!("{cause}: a union value is null or {{\"branch\": value}}; the branches are {labels}"))
+            SchemaError(format!(
+                "{cause}: a union value must be null or {{\"branch\": value}}, where branch is one of {labels}"
+            ))
         };
         let (label, inner) = match (value, value.as_object()) {
             (Json::Null, _) => ("null", value),

@@ -265,7 +265,9 @@ impl AvroParser<'_> {
             None => return Ok(()),
         };
         let (name, whole) = (clipped(name), clipped(whole));
-        Err(SchemaError(format!("{cause}: {name} (in {role} \"{whole}\"; names must match [A-Za-z_][A-Za-z0-9_]*)")))
+        Err(SchemaError(format!(
+            "{cause}: {name} (part of {role} \"{whole}\"). Names must match [A-Za-z_][A-Za-z0-9_]*"
+        )))
     }
 
     fn add(&mut self, node: AvroNode) -> AvroId {

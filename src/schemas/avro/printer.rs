@@ -112,7 +112,8 @@ impl AvroPrinter<'_> {
             if rival.is_defined || (rival.is_begun && !self.marks[id].is_defined) {
                 let (name, namespace) = (clipped(name), clipped(namespace));
                 return Err(SchemaError(format!(
-                    "{name} could be confused with {namespace}.{name}: give {name} a namespace"
+                    "type name {name} is ambiguous: it could also refer to {namespace}.{name}. Give the type a \
+                     namespace"
                 )));
             }
         }

@@ -103,12 +103,15 @@ impl AvroEncoder<'_> {
                 self.failed_in = path;
                 Err(why)
             }
-            ([], None) => Err(SchemaError(format!("{} fits none of the types {}", shown(), labels(branches)))),
+            ([], None) => {
+                Err(SchemaError(format!("{} matches none of the union's types: {}", shown(), labels(branches))))
+            }
             ([first, ..], _) => {
                 self.out.truncate(start);
                 let (value, all, first) = (shown(), labels(&fitting), labels(&[*first]));
                 Err(SchemaError(format!(
-                    "{value} fits several types ({all}); select one, as in {{\"{first}\": {value}}}"
+                    "{value} fits several types ({all}) in the union. Specify which one, for example {{\"{first}\": \
+                     {value}}}"
                 )))
             }
         }

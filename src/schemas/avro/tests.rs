@@ -110,7 +110,10 @@ fn a_stored_text_means_the_same_types() {
     assert!(print(&parse(&text), false).contains("'size':1},'a.R']"));
     let early = named("a.S", "{'name':'f','type':'R'}");
     let text = format!("[{{'type':'map','values':'a.R'}},{bare},{early},{}]", named("a.R", ""));
-    assert_eq!(print(&parse(&text), false), "R could be confused with a.R: give R a namespace");
+    assert_eq!(
+        print(&parse(&text), false),
+        "type name R is ambiguous: it could also refer to a.R. Give the type a namespace"
+    );
 }
 
 #[test]
@@ -364,7 +367,7 @@ fn values_must_fit() {
     assert_eq!(encode(&two, "{'b':{'int':2e0},'old':1,'more':0}").unwrap(), b"\x02\x02\x04");
     check_refusal(encode(&two, "{'a':1}"), "Expected field name not found: b");
     check_refusal(encode(&two, "{'a':1,'more':0,'b':null}"), "Unknown field more");
-    check_refusal(encode(&two, "{'a':1,'b':2}"), "at /b: Expected start-union. Got 2: a union value is null or");
+    check_refusal(encode(&two, "{'a':1,'b':2}"), "at /b: Expected start-union. Got 2: a union value must be null or");
     check_refusal(encode(&two, "{'a':1,'b':{'long':2}}"), "Unknown union branch long");
     check_refusal(encode(&two, "{'a':1,'b':{'int':2147483648}}"), "at /b/int: Expected int");
     check_refusal(encode(&two, "null"), "Expected R. Got null");
@@ -378,7 +381,7 @@ fn values_must_fit() {
 fn hostile_payloads_are_refused() {
     on_large_stack(|| {
         let huge = b"\xfe\xff\xff\xff\xff\xff\xff\xff\xff\x01";
-        check_refusal(decode("{'type':'array','items':'null'}", huge), "bytes as JSON");
+        check_refusal(decode("{'type':'array','items':'null'}", huge), "bytes when converted to JSON");
         check_refusal(decode("'string'", huge), "at byte 10: unexpected end of record");
         check_refusal(decode("'string'", b"\x01"), "negative");
         check_refusal(decode("'int'", huge), "too large for an int");

@@ -190,7 +190,7 @@ impl<'a> JsonFlattener<'a, '_> {
                 let test = if links.is_empty() { false.into() } else { object([(keyword, links.into())]) };
                 let refusal = self.probe(JsonProbe::Refusal(match keyword {
                     "anyOf" => "the value matches no anyOf schema",
-                    _ => "the value does not match exactly one oneOf schema",
+                    _ => "the value matches either none or several of the schemas in oneOf",
                 }));
                 self.definition.all_of.push(object([("if", test), ("else", refusal)]));
             }
@@ -225,7 +225,7 @@ impl<'a> JsonFlattener<'a, '_> {
     fn reference(&mut self, place: JsonPlace<'a>, keyword: &str, reference: &str) -> Result<Value, SchemaError> {
         let Some(target) = self.documents.resolve(place, reference, self.budget)? else {
             return Err(SchemaError(format!(
-                "{keyword} \"{}\" is not in the schema or its references",
+                "cannot resolve {keyword} \"{}\": the target is not in the schema or its references",
                 clipped(reference)
             )));
         };

@@ -42,7 +42,7 @@ pub(super) fn load(
 ) -> JsonLoad<JsonGraph> {
     let root = documents.root();
     if !matches!(root.json, Json::Object(_) | Json::Bool(_)) {
-        return Err(SchemaError("a JSON Schema must be an object, true or false".into()));
+        return Err(SchemaError("a JSON Schema must be an object or a boolean".into()));
     }
     let mut loader = JsonLoader {
         documents,
@@ -145,7 +145,7 @@ impl<'a> JsonLoader<'a, '_> {
             Json::Object(members) => self.node(place, members)?,
             Json::Bool(true) => JsonKind::Empty.into(),
             Json::Bool(false) => JsonKind::False.into(),
-            _ => self.refuse("a schema must be an object, true or false").map(|()| JsonKind::Empty.into())?,
+            _ => self.refuse("a schema must be an object or a boolean").map(|()| JsonKind::Empty.into())?,
         };
         let id = self.intern(node)?;
         self.nodes_by_address.insert(place.address(), id);
@@ -300,7 +300,7 @@ impl<'a> JsonLoader<'a, '_> {
         let mut limits = Vec::new();
         for keyword in ["maximum", "minimum", "exclusiveMaximum", "exclusiveMinimum"] {
             if place.draft == JsonDraft::V4 && keyword.starts_with("exclusive") {
-                self.read(place, keyword, "true or false in draft 4", Json::as_bool)?;
+                self.read(place, keyword, "a boolean in JSON Schema draft 4", Json::as_bool)?;
             } else if let Some(value) = self.read(place, keyword, "a number", Json::as_f64)? {
                 limits.push((keyword, value.to_bits()));
             }

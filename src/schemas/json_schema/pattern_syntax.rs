@@ -152,7 +152,7 @@ impl<'a> PatternReader<'a> {
             '(' => return self.nested(Self::group),
             '[' => return self.nested(Self::class),
             '\\' => return self.escaped_atom(),
-            '*' | '+' | '?' => return Err("nothing to repeat before *, + or ?"),
+            '*' | '+' | '?' => return Err("a regex quantifier (*, + or ?) has nothing to repeat"),
             special @ ('.' | '^' | '$') => self.out.push(special),
             letter => write_code(letter.into(), &mut self.out),
         }
@@ -282,7 +282,7 @@ impl<'a> PatternReader<'a> {
         let group = if self.take("k<") {
             self.until('>')
                 .and_then(|name| self.groups_by_name.get(name).copied())
-                .ok_or(r"\k refers to an unknown group")?
+                .ok_or(r"the regex backreference \k names an unknown capture group")?
         } else if self.left.starts_with(|digit| matches!(digit, '1'..='9')) {
             let has_two =
                 self.left.get(..2).and_then(|digits| digits.parse().ok()).is_some_and(|n: usize| n <= self.groups);

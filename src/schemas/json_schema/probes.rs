@@ -56,9 +56,11 @@ impl<'i> Keyword<'i> for JsonProbe {
     fn validate(&self, value: &'i Value) -> Result<(), ValidationError<'i>> {
         match self {
             _ if self.is_valid(value) => Ok(()),
-            JsonProbe::Toll(_) => Err(ValidationError::custom("validation exceeded ottla.registry.work.steps.max")),
+            JsonProbe::Toll(_) => Err(ValidationError::custom(
+                "the value is too complex to validate: raise ottla.registry.work.steps.max",
+            )),
             JsonProbe::Pattern(pattern) => {
-                Err(ValidationError::custom(format!("the value does not match \"{}\"", pattern.shown)))
+                Err(ValidationError::custom(format!("the value does not match the pattern \"{}\"", pattern.shown)))
             }
             JsonProbe::Unique => Err(ValidationError::custom("the array has duplicate items")),
             JsonProbe::Refusal(message) => Err(ValidationError::custom(*message)),

@@ -66,7 +66,7 @@ impl ProtoEncoder<'_> {
             (MessageForm::Timestamp, Json::String(text))
                 if self.is_readable && !text.get(10..).is_some_and(|time| time.contains(['Z', 'z', '+', '-'])) =>
             {
-                return Err(misfit(value, "a timestamp, which needs a time zone, as in \"2026-02-05T19:14:00Z\""));
+                return Err(misfit(value, "a timestamp (add a time zone, as in \"2026-02-05T19:14:00Z\")"));
             }
             (MessageForm::Object, Json::Object(members)) => self.object(message, members.iter(), &mut out)?,
             (MessageForm::Any, Json::Object(members)) => self.any(value, members, &mut out)?,
@@ -140,7 +140,7 @@ impl ProtoEncoder<'_> {
         } else {
             inner.0 = self.message(
                 held,
-                whole.get("value").ok_or_else(|| misfit(whole, "this Any message, which requires a value field"))?,
+                whole.get("value").ok_or_else(|| misfit(whole, "google.protobuf.Any (the value field is missing)"))?,
             )?;
         }
         out.bytes(1, url);

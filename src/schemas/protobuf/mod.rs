@@ -177,7 +177,11 @@ impl ProtobufCodec {
 
     fn message_at(&self, indexes: &[i32]) -> Result<String, SchemaError> {
         let name = self.schema.record_name(indexes);
-        name.ok_or_else(|| SchemaError("the message indexes match no message in the schema".into()))
+        name.ok_or_else(|| {
+            SchemaError(
+                "the Protobuf message indexes in the record refer to a message type that is not in the schema".into(),
+            )
+        })
     }
 }
 

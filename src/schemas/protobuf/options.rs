@@ -276,5 +276,5 @@ fn is_utf8(bytes: &[u8]) -> bool {
 }
 
 fn unfit() -> SchemaError {
-    SchemaError("an option does not match its declaration".into())
+    SchemaError("a Protobuf option is unknown or has a value of the wrong type".into())
 }

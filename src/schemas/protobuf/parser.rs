@@ -258,7 +258,7 @@ impl ProtoParser<'_> {
             match self.scanner.word()? {
                 "option" => service.options.push(self.option_statement()?),
                 "rpc" => service.methods.push(self.method()?),
-                word => return Err(self.scanner.error(&format!("expected rpc or option but found {word}"))),
+                word => return Err(self.scanner.error(&format!("expected 'rpc' or 'option' but found {word}"))),
             }
         }
         Ok(service)

@@ -137,7 +137,7 @@ fn unsigned_tokens_are_believed_only_if_that_is_asked_for() {
         ];
         read(&[&SASL[..2], &bearer, more].concat(), None)
     };
-    assert!(login("", &[]).unwrap_err().contains("accept any unsigned token"));
+    assert!(login("", &[]).unwrap_err().contains("requires a token validator"));
     let security = login("unsecuredLoginStringClaim_sub=\"node\"", &[]).unwrap();
     assert!(security.token_keys().is_empty());
     let Some(Credentials::Token(source)) = security.to_brokers.credentials().as_deref().cloned() else { panic!() };

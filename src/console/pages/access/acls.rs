@@ -85,7 +85,7 @@ pub(super) async fn removal(visit: Visit) -> PageOutcome {
             ("Host", if grant.host == WILDCARD { html! { "any host" } } else { name(&grant.host) }),
         ]))
         fieldset {
-            legend { @if is_denial { "Denied operations to remove" } @else { "Allowed operations to remove" } }
+            legend { @if is_denial { "Deny ACLs to remove" } @else { "Allow ACLs to remove" } }
             @for word in grant.operations.iter().map(|operation| operation_word(*operation)) {
                 (field(&visit, &word, &word).checkbox())
             }

@@ -89,8 +89,7 @@ pub(super) async fn unassignment(visit: Visit) -> PageOutcome {
     }
     let effect = html! {
         strong { (name(member)) }
-        " will be removed from the role. The allow and deny rules below will no longer apply to this member, starting \
-         with their next request."
+        " will be removed from the role. From the member's next request, the ACLs below will no longer apply."
     };
     confirmation(&visit, role, "Remove member", effect)
 }
@@ -213,8 +212,8 @@ fn new_page(visit: &Visit, access: &ClusterAccess) -> ConsolePage {
         (presets("Permissions on specific resources", false))
         (presets("Cluster-wide permissions", true))
         (field(visit, "prefix", "Prefix").placeholder("sales-")
-            .hint("Applies the role to topics, groups and transactional IDs with this prefix. You can also enter exact \
-                names below (* for all).")
+            .hint("The role grants access to topics, groups and transactional IDs with this prefix. You can also enter \
+                exact names below (* for all).")
             .text())
         div.row {
             (field(visit, "topic", "Topic").text())

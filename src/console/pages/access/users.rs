@@ -104,14 +104,14 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
     let also = format!("Also remove the user's {} and {memberships}", counted(user.own_acls, "ACL"));
     let fields = html! {
         @if user.mechanisms.is_empty() {
-            p { "This user has no SCRAM credentials to delete. Other authentication methods will keep working." }
+            p { "This user has no SCRAM credentials. This page does not disable other authentication methods." }
         } @else {
             p { "The SCRAM credentials will be deleted. Existing connections stay open until their next \
                 reauthentication." }
         }
         @if !bequest.is_empty() {
-            (field(&visit, "acls", &also).hint("If you keep these permissions, any future user with this name gets \
-                them.").checkbox())
+            (field(&visit, "acls", &also).hint("Otherwise, a user created later with the same name inherits these \
+                permissions.").checkbox())
         }
     };
     let (action, back) = (user_link(&visit, "delete", &user.name), user_link(&visit, "user", &user.name));

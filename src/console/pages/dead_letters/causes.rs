@@ -103,8 +103,8 @@ fn table(visit: &Visit, found: &LetterSurvey, may_redrive: bool) -> Markup {
 fn notes(plan: &RedrivePlan, found: &LetterSurvey) -> Markup {
     html! {
         @if found.unread > 0 {
-            (banner(Tone::Warn, &format!("Counting timed out with {} left to \
-                read", counted(found.unread, "offset")), html! {
+            (banner(Tone::Warn, &format!("Timed out while counting dead-letter records, with {} \
+                unread", counted(found.unread, "offset")), html! {
                 p { "Only the oldest records were counted. Redrive them to see the rest, or use ottla redrive to read \
                     the whole topic." }
             }))
@@ -112,8 +112,8 @@ fn notes(plan: &RedrivePlan, found: &LetterSurvey) -> Markup {
         @if found.others > 0 { p.muted { "Not shown: " (counted(found.others, "record")) " with other causes." } }
         @if found.is_memory_hidden {
             p.muted {
-                "The counts include records that were already redriven. To exclude them, you need Describe permission \
-                 on group "
+                "The counts include records that were already resent. Redrive progress is stored in a consumer group, \
+                 so excluding them requires Describe permission on group "
                 (printable(&plan.memory)) "."
             }
         }

@@ -47,8 +47,8 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
     let body = html! {
         (verdict(&plan, &report))
         @if unread > 0 {
-            (banner(Tone::Warn, &format!("The dry run timed out with {} left to \
-                read", counted(unread, "offset")), html! {
+            (banner(Tone::Warn, &format!("The dry run timed out with {} of the dead-letter topic \
+                unread", counted(unread, "offset")), html! {
                 p { "After this redrive completes, run another one to send the remaining records." }
             }))
         }
@@ -192,7 +192,7 @@ fn options(visit: &Visit) -> Markup {
             @if !visit.text("offsets").is_empty() { (hidden("offsets", visit.text("offsets"))) }
             (field(visit, "from", "Source topic").placeholder("All topics").text())
             (field(visit, "to", "Destination topic").placeholder("Each record's source topic").text())
-            (field(visit, "again", "Include records that were already redriven").checkbox())
+            (field(visit, "again", "Include records that an earlier redrive already resent").checkbox())
             div.row { button { "Update preview" } }
         }
     };
@@ -223,7 +223,7 @@ fn confirmation(visit: &Visit, plan: &RedrivePlan, report: &RedriveReport) -> Ma
                 button type="button" data-stop { "Stop" }
             }
             div #progress {}
-            p.once-stopped { "Stopped. A few more records may have been sent. Progress is saved." }
+            p.once-stopped { "Stopped. Progress is saved, but a few more records may have been sent than are shown." }
             p.once-broken { "The redrive was interrupted. Reload the page to see the remaining records." }
         }
     }

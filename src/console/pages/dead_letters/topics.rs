@@ -44,8 +44,8 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
             "No dead-letter topics",
             html! {
                 p {
-                    "This page lists the topics that share groups specify \
-                     in " code { "errors.deadletterqueue.topic.name" }
+                    "This page lists each topic that is named in a share group's \
+                     " code { "errors.deadletterqueue.topic.name" }
                     ". It also lists topics whose names contain dlq, dlt or dead-letter. Such names are common with \
                      Kafka Connect, Kafka Streams and Spring."
                 }
@@ -62,7 +62,8 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         .summary(html! { @if !rows.is_empty() { (counted(rows.len(), "topic")) ", " (filled) " with records" } })
         .body(html! {
             @if let Some(why) = failure {
-                (banner(Tone::Warn, "This list may omit dead-letter topics used by share groups",
+                (banner(Tone::Warn, "Could not look up share groups' dead-letter topics, so this list may be \
+                    incomplete",
                     html! { p { (name(&why)) } }))
             }
             (table)

@@ -48,7 +48,7 @@ async fn page(visit: &Visit) -> Result<ConsolePage, PageFailure> {
     let count = counted(report.partitions.len() + report.partitions_left_out, "partition");
     let effect = match topic {
         "" => format!("This deletes the group and its committed offsets for {count}"),
-        _ => format!("This deletes the group's committed offsets for {count} of {topic}"),
+        _ => format!("This deletes the group's committed offsets for topic {topic} ({count})"),
     };
     let after = "This cannot be undone. Consumers that join later start according to auto.offset.reset.";
     let body = html! {

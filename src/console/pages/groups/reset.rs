@@ -56,7 +56,7 @@ pub(super) async fn apply(visit: Visit) -> PageOutcome {
 async fn planned(visit: &Visit) -> Result<ResetPlan, PageFailure> {
     let chosen = match (visit.text("topic"), visit.text("partitions")) {
         ("", "") => None,
-        ("", _) => return Err(PageFailure::invalid("Partitions: select a topic first")),
+        ("", _) => return Err(PageFailure::invalid("Select a topic before you enter partitions")),
         (topic, "") => Some(TopicChoice { topic: topic.to_owned(), partitions: None }),
         (topic, partitions) => {
             let choice = format!("{topic}:{partitions}").parse();
@@ -71,7 +71,7 @@ fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
     match visit.text("to") {
         // A value beside these would be ignored, and the person may have meant it.
         "earliest" | "latest" if !value.is_empty() => {
-            Err(expected("an empty field, because Earliest and Latest do not take a value"))
+            Err(expected("no value. Leave this field empty for Earliest and Latest"))
         }
         "earliest" => Ok(ResetTarget::Earliest),
         "latest" => Ok(ResetTarget::Latest),
@@ -83,7 +83,7 @@ fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
         "shift" => value.parse().map(ResetTarget::Shift).map_err(|_| expected("a number, such as 1 or -100")),
         "group" if value.is_empty() => Err(expected("a group ID")),
         "group" => Ok(ResetTarget::Group(value.to_owned())),
-        _ => Err(PageFailure::invalid("Reset to: select an option from the list")),
+        _ => Err(PageFailure::invalid("Select an option in the 'Reset to' list")),
     }
 }
 

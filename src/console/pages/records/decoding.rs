@@ -66,7 +66,9 @@ impl PartDecoder {
         let registry = visit.registry();
         let schemas = match visit.state.env.timeout(REGISTRY_TIMEOUT, registry.snapshot(&visit.caller)).await {
             Some(taken) => taken.map_err(|why| why.message),
-            None => Err("the schema registry is still loading, or its topic has no leader".into()),
+            None => {
+                Err("the schema registry is still loading, or the topic that stores the schemas is unavailable".into())
+            }
         };
         PartDecoder { topic: topic.to_owned(), schemas, known: Mutex::default() }
     }

@@ -70,7 +70,7 @@ pub(super) async fn lines(visit: Visit) -> PageOutcome {
 
 pub(super) async fn bytes(visit: Visit) -> PageOutcome {
     let part = KeyOrValue::BOTH.into_iter().find(|part| part.name() == visit.parameters[3]);
-    let part = part.ok_or_else(|| PageFailure::not_found("The URL must end in /key or /value"))?;
+    let part = part.ok_or_else(|| PageFailure::not_found("Invalid download link: it must end in /key or /value"))?;
     let (_, permit) = visit.reader()?;
     let (record, content, _) = requested_record(&visit, &visit.parameters[1], &visit.parameters[2]).await?;
     let bytes = stored_part(&content, part).cloned();

@@ -119,7 +119,7 @@ impl DraftPart {
     /// What the empty field of a copy stands for.
     pub(super) fn placeholder(&self) -> Option<String> {
         let stored = self.stored.as_ref().filter(|_| self.text.is_empty())?;
-        Some(format!("The original {} are copied unless you enter text", byte_size(stored.len() as u64)))
+        Some(format!("Leave this field empty to reuse the original content ({})", byte_size(stored.len() as u64)))
     }
 
     /// The Protobuf message types of its schema.

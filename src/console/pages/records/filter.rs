@@ -49,13 +49,15 @@ impl RecordFilter {
     pub(super) fn parse<'a>(given: impl Fn(&str) -> &'a str) -> Result<Option<RecordFilter>, String> {
         let [text, name, cause] = ["q", "name", "cause"].map(&given);
         if text.len().max(name.len()) > TEXT_BYTES_MAX {
-            return Err(format!("The Search and Name fields are each limited to {TEXT_BYTES_MAX} bytes"));
+            return Err(format!(
+                "The search text and the header name or JSON pointer are each limited to {TEXT_BYTES_MAX} bytes"
+            ));
         }
         let cause = (!cause.is_empty()).then(|| u64::from_str_radix(cause, 16));
         let cause = cause.transpose().map_err(|_| "The URL has an invalid 'cause' parameter")?;
         let is_asked = !text.is_empty() || matches!(given("in"), "header" | "json") && !name.is_empty();
         if is_asked && TESTS.iter().all(|(test, _)| *test != given("match")) {
-            return Err("Operator: select an option from the list".into());
+            return Err("Select an option in the 'Operator' list".into());
         }
         let test = || FilterTest::parse(given("match"), text).map_err(|why| format!("Search: {why}"));
         let condition = match is_asked {
@@ -129,8 +131,8 @@ impl FilterPlace {
             "header" => Ok(FilterPlace::Header(name.to_owned())),
             "json" => json_pointer(name)
                 .map(FilterPlace::Field)
-                .ok_or_else(|| "Name: expected a JSON pointer, such as /customer/id or /items/0".into()),
-            _ => Err("Search in: select an option from the list".into()),
+                .ok_or_else(|| "To search a JSON field, enter a JSON pointer, such as /customer/id or /items/0".into()),
+            _ => Err("Select an option in the 'Search in' list".into()),
         }
     }
 }

@@ -187,7 +187,7 @@ async fn form(visit: &Visit, count: usize, copy: Option<RecordDraft>) -> Console
     let partitions = (0..count).map(|partition| (partition.to_string(), partition.to_string()));
     let partition = field(visit, "partition", "Partition").initial(&draft.partition);
     let value_hint = match (is_copy, subjects.is_empty()) {
-        (true, _) => "Whatever you do not edit is copied byte for byte.",
+        (true, _) => "Unedited fields are copied byte for byte from the original record.",
         (false, true) => "",
         (false, false) => "If you select a schema, enter JSON. It is serialized with the latest schema version.",
     };
@@ -257,7 +257,7 @@ fn example_links(visit: &Visit, value: &DraftPart, messages: &[String]) -> Marku
     html! {
         @if messages.len() > 1 {
             p.muted {
-                "Start from an example of:"
+                "Fill in an example for a message type:"
                 @for message in messages.iter().take(EXAMPLES_OFFERED_MAX) {
                     " " a href=(link.clone().with("value-message", message)) { (name(message)) }
                 }

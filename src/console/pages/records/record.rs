@@ -89,7 +89,9 @@ async fn read(
     match client.ends(topic, partition).await? {
         (start, _) if offset < start => return Err(missing(&format!("records before offset {start} were deleted"))),
         (_, end) if offset >= end => {
-            return Err(missing(&format!("the readable records end before offset {end} (the last stable offset)")));
+            return Err(missing(&format!(
+                "offsets from {end} (the last stable offset) on are not written or not committed yet"
+            )));
         }
         _ => {}
     }
@@ -165,8 +167,8 @@ fn body(
         @match original {
             Some(Ok(original)) => {
                 @if original.0.timestamp_ms > found.0.timestamp_ms.saturating_add(60_000) {
-                    (banner(Tone::Warn, "The record at the source offset is newer than this dead-letter record", html! {
-                        p { "The source topic may have been recreated, so the record shown may not be the original." }
+                    (banner(Tone::Warn, "The record shown as the original may be a different record", html! {
+                        p { "It is newer than this dead-letter record. The source topic may have been recreated." }
                     }))
                 }
                 div.columns { div.stack { (own) } div.stack { (parts(visit, &original, "Original ", worker)) } }

@@ -76,11 +76,11 @@ pub(super) fn choice_form(visit: &Visit, count: usize) -> Markup {
         form.card.padded.filters.choice role="search" aria-label="Messages" action=(all) {
             div.field.widest {
                 label for="field-q" { "Search" }
-                input #field-q type="search" name="q" value=(visit.text("q")) placeholder="Text, number or ID"
+                input #field-q type="search" name="q" value=(visit.text("q")) placeholder="Text to search for"
                     autocomplete="off" autocapitalize="none" spellcheck="false";
             }
             (field(visit, "in", "Search in").select(PLACES))
-            (field(visit, "name", "Name").placeholder("header or /json/pointer").text())
+            (field(visit, "name", "Name").placeholder("Header name or JSON pointer").text())
             (field(visit, "match", "Operator").select(TESTS))
             @if count > MERGED_MAX {
                 (partition.initial("0").number())

@@ -200,7 +200,7 @@ fn no_subjects(has_registry: bool) -> Markup {
         @if has_registry { p { "Subjects are shown only for topics you can describe." } }
         p {
             "Every node includes a Confluent-compatible schema registry. To enable it, add the setting below "
-            "to each node. Then point " code { "schema.registry.url" } " in your clients at that listener."
+            "to each node. Then set your clients' " code { "schema.registry.url" } " to that listener."
         }
         (command("ottla.registry.listener=127.0.0.1:8081"))
     };

@@ -47,7 +47,7 @@ pub(super) async fn delete_records(visit: Visit) -> PageOutcome {
     if is_compacted {
         failure.message = "Records can be deleted only from a topic whose cleanup.policy includes delete".into();
     } else if failures.len() + 1 < starts.len() {
-        failure.message = format!("Records were deleted from only {done}. {}", failure.message);
+        failure.message = format!("The deletion succeeded for {done} and failed for the rest. {}", failure.message);
     }
     records_page(&visit, &topic).await.failed(&failure).show()
 }
@@ -185,6 +185,7 @@ async fn readers(visit: &Visit, topic: &str) -> Markup {
         .column("Group", |it| html! { a href=(visit.group_link(&it.group)) { (name(&it.group)) } })
         .number("Members", |it| Some(it.members as u64), grouped)
         .number("Lag", |it| it.lag.offsets, grouped)
-        .or_else(html! { p.muted.padded { "No groups that you can describe consume this topic." } });
+        .or_else(html! { p.muted.padded { "No consumer groups found for this topic. Only groups you can describe are \
+        checked." } });
     html! { (silent_nodes(&found.silent)) (table.render(visit)) }
 }

@@ -52,7 +52,7 @@ pub(super) async fn of_broker(visit: Visit) -> PageOutcome {
     let configs = described(&visit, &ConfigResource::Broker(broker.id)).await?;
     let changed = configs.iter().filter(|config| config.effective.source != ConfigSource::Default).count();
     let how = html! {
-        p.muted { "Static values are set at broker startup. Many settings can be changed without a restart:" }
+        p.muted { "Static values are read at broker startup. To override a dynamic setting without a restart, run:" }
         (command(&format!("ottla configs set --broker {} KEY=VALUE", broker.id)))
     };
     ConsolePage::new(MenuEntry::OVERVIEW, format!("Broker {}", broker.id))
@@ -136,7 +136,8 @@ fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
         .or_else(html! { p.muted.padded { "Not set. The default applies." } });
     let body = html! {
         @if key.starts_with("retention.") || key == "cleanup.policy" {
-            (banner(Tone::Warn, "Records outside the new retention policy will be deleted within minutes", html! {}))
+            (banner(Tone::Warn, "Records that exceed the new retention limits will be deleted within \
+                minutes", html! {}))
         }
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             (field(visit, "value", "Value").initial(current).hint(&hint).text())

@@ -84,9 +84,9 @@ impl Presences {
     pub fn restart(&self, image: &ClusterImage, goals: &Goals, excused: &[BrokerId]) -> Option<String> {
         let is_awaited = |id| !goals.draining.contains(id) && !goals.gone.contains(id) && !excused.contains(id);
         self.brokers.iter().filter(|(id, _)| is_awaited(*id)).find_map(|(id, (_, presence))| match presence {
-            BrokerPresence::Down { .. } if has_replicas(image, *id) => {
-                Some(format!("broker {id} is down; if it is permanently lost, drain it"))
-            }
+            BrokerPresence::Down { .. } if has_replicas(image, *id) => Some(format!(
+                "broker {id} is down; if it is permanently lost, drain it to rebuild its replicas on other brokers"
+            )),
             BrokerPresence::CatchingUp { .. } => Some(format!("broker {id} is catching up after startup")),
             BrokerPresence::Down { .. } | BrokerPresence::InSync => None,
         })

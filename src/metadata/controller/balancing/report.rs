@@ -120,8 +120,9 @@ fn obstacle(
         Hindrance::Capability(id, capability) => ("capability", explain_missing(image, id, capability)),
         Hindrance::Racks => (
             "racks",
-            "Moving the replicas would leave them on fewer racks or unbalance the racks. Add a broker to the same rack \
-             or to a new rack. Alternatively, reassign the partitions manually."
+            "Moving the replicas would leave a partition on fewer racks, or spread it unevenly across racks. Add a \
+             broker to the rack that the replicas are leaving, or to a new rack. Alternatively, reassign the \
+             partitions manually."
                 .to_owned(),
         ),
         Hindrance::Room => (
@@ -133,11 +134,13 @@ fn obstacle(
         ),
         Hindrance::Offline => (
             "offline",
-            "The partitions have no leader to copy from. Start a broker that has their records. If you can accept data \
-             loss, run an unclean leader election instead."
+            "The replicas cannot be moved: their partitions have no leader to copy from. Start a broker that hosts an \
+             in-sync replica. If you can accept data loss, run an unclean leader election instead."
                 .to_owned(),
         ),
-        Hindrance::Reassigning => ("reassigning", "A manual reassignment must complete first.".to_owned()),
+        Hindrance::Reassigning => {
+            ("reassigning", "The partitions cannot be moved until their manual reassignment completes.".to_owned())
+        }
     };
     let is_coming = |id: &BrokerId| !image.brokers.is_active(*id) && image.brokers.by_id(*id).is_some();
     let waits_for_restart = |id: &TopicIdPartition| {

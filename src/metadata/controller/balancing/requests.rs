@@ -114,7 +114,9 @@ pub fn on_settings(
     names: impl Fn(&str) -> bool,
 ) -> Result<Vec<MetadataRecord>, ApiError> {
     if let Some(id) = draining_in(next).difference(&draining(image)).find(|id| !is_known(image, **id)) {
-        let why = format!("{DRAIN_BROKERS}: broker {id} is not registered and has no replicas");
+        let why = format!(
+            "{DRAIN_BROKERS}: there is nothing to drain, because broker {id} is not registered and has no replicas"
+        );
         return Err(ApiError::new(ErrorCode::InvalidConfig, why));
     }
     let is_new_run = names(BALANCE_ONCE) && is_run(next);

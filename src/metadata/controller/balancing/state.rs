@@ -109,8 +109,8 @@ impl BalancerSight {
         if BalancerNote::Paused.of(image).is_some() {
             let minutes = CANCEL_PAUSE.as_secs() / 60;
             return Some(format!(
-                "a user cancelled a reassignment, which pauses balancing for {minutes} minutes; request a rebalance to \
-                 resume now"
+                "balancing is paused for {minutes} minutes because a user cancelled a reassignment; run `ottla \
+                 balance` to resume now"
             ));
         }
         let restart = self.presences.restart(image, goals, &self.stalled(policy, now));

@@ -41,7 +41,7 @@ pub async fn run(tasks: ControllerTasks) {
         while *active.borrow() == epoch {
             let image = images.borrow_and_update().clone();
             if let Err(refused) = balancer.look(&image).await {
-                tracing::debug!(%refused, "cannot balance replicas now");
+                tracing::debug!(%refused, "replica balancing failed, retrying");
             }
             // A look may walk all partitions.
             tasks.env().sleep(Duration::from_millis(20 + image.topics.partition_count() as u64 / 500)).await;

@@ -44,7 +44,7 @@ fn a_new_schema_is_refused_where_a_stored_one_is_understood() {
         }
     }
     assert_refused(parse("[]"), "must be an object");
-    assert_refused(parse(&draft4("{'exclusiveMinimum':1}")), "true or false in draft 4");
+    assert_refused(parse(&draft4("{'exclusiveMinimum':1}")), "a boolean in JSON Schema draft 4");
     assert_refused(parse(&modern("{'$defs':{'unused':{'type':'text'}}}")), "#/$defs/unused");
     assert_refused(parse_as(Strictness::New, "{}", &[("a.json", "{")]), "in reference a.json");
 }

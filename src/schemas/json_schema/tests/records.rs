@@ -34,7 +34,7 @@ fn each_draft_has_its_keywords() {
         ("{'anyOf':[{'type':'null'}],'not':{'type':'string'}}", "null", "1", "anyOf"),
         ("{'if':{'minimum':1},'then':{'multipleOf':0.1},'else':false}", "1.3", "1.35", "multiple of 0.1"),
         ("{'$ref':'#/a','a':{'type':'string'},'maxLength':1}", "'ab'", "1", "not of type"),
-        ("{'pattern':'^(?!a)'}", "'b'", "'a'", "does not match \"^(?!a)\""),
+        ("{'pattern':'^(?!a)'}", "'b'", "'a'", "does not match the pattern \"^(?!a)\""),
         ("{'patternProperties':{'^\\\\d':{}},'additionalProperties':false}", "{'1':1}", "{'١':1}", "not allowed"),
         ("{'uniqueItems':true}", "[1,'1',[[],1],[[1]],{'a':1}]", "[{'a':1,'b':2},{'b':2.0,'a':1}]", "duplicate"),
         ("{'format':'date'}", "'2024-02-29'", "'2023-02-29'", "date"),
