@@ -54,7 +54,7 @@ pub(crate) fn read(source: &str) -> Result<Vec<KeyBytes>, KeyError> {
 /// The keys in a text: at least one. Blanks or commas separate them, and `#` begins a comment.
 pub(crate) fn parse(bytes: &[u8]) -> Result<Vec<KeyBytes>, String> {
     if bytes.len() as u64 > SOURCE_BYTES_MAX {
-        return Err(format!("exceeds the 16 KiB size limit for root keys. {HOW}"));
+        return Err(format!("is too large: the limit for root keys is 16 KiB. {HOW}"));
     }
     let text = match bytes.strip_prefix(b"\xff\xfe") {
         // Windows PowerShell's `>` writes UTF-16.

@@ -90,9 +90,7 @@ impl LogCheck<'_> {
                     let (epochs, chunks, aborted) = (Epochs::default(), Vec::new(), BTreeMap::new());
                     logs.insert(number, DescribedLog { number, state, name, epochs, chunks, aborted, compacted });
                 }
-                (number, _) => {
-                    broken.push(format!("the stored state of a partition log is malformed (storage ID {number:?})"))
-                }
+                (number, _) => broken.push(format!("malformed partition log state (storage ID {number:?})")),
             }
             true
         })?;
