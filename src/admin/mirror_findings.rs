@@ -47,18 +47,20 @@ impl MirroredTopicFacts {
                 (
                     MirrorTrouble::LeftBehind,
                     format!(
-                        "the partition had no leader during the forced cutover; its end offset at the source is {end}"
+                        "records may be missing because the partition had no leader during the forced cutover. Its end \
+                         offset at the source is {end}"
                     ),
                 )
             }
-            (Some(late), _) if self.is_forced => {
-                (MirrorTrouble::LeftBehind, format!("the forced cutover left {} at the source", offsets_text(&late)))
-            }
+            (Some(late), _) if self.is_forced => (
+                MirrorTrouble::LeftBehind,
+                format!("the forced cutover left {} uncopied at the source", offsets_text(&late)),
+            ),
             (Some(late), _) => {
                 let late = offsets_text(&late);
                 (
                     MirrorTrouble::Late,
-                    format!("{late} reached the source after the cutover, too late to be copied to this cluster"),
+                    format!("{late} reached the source after the cutover and will not be copied to this cluster"),
                 )
             }
             (None, Some(failure)) => (MirrorTrouble::Failed, failure.trim_end_matches('.').to_owned()),
@@ -105,7 +107,7 @@ mod tests {
         };
         assert_eq!(found(false, 7, None), "");
         assert!(found(false, 7, Some(10)).starts_with("Late t-0: offsets 7 to 9 reached the source"));
-        assert_eq!(found(true, 7, Some(8)), "LeftBehind t-0: the forced cutover left offset 7 at the source");
+        assert_eq!(found(true, 7, Some(8)), "LeftBehind t-0: the forced cutover left offset 7 uncopied at the source");
         assert!(found(true, -1, Some(8)).contains("no leader"));
     }
 }

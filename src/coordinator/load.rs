@@ -28,7 +28,9 @@ pub(super) enum LoadFailure {
 impl fmt::Display for LoadFailure {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
-            LoadFailure::Journal(code) => write!(f, "cannot read the coordinator partition: {code}"),
+            LoadFailure::Journal(code) => {
+                write!(f, "cannot read the partition of the coordinator's internal topic: {code}")
+            }
             LoadFailure::Unreadable(what) => f.write_str(what),
         }
     }

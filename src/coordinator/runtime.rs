@@ -163,7 +163,7 @@ async fn run<S: Shard>(context: ShardContext, mut mailbox: mpsc::Receiver<ShardM
             Ok(ShardEnd::Failed(reason)) => reason,
             Err(panic) => panic_text(&*panic),
         };
-        tracing::error!(shard = %context.name, %reason, "coordinator partition failed, reloading");
+        tracing::error!(shard = %context.name, %reason, "the coordinator failed, reloading this partition");
         if refuse_during(&mut mailbox, context.env().sleep(RELOAD_PAUSE)).await.is_none() {
             return;
         }
@@ -186,7 +186,7 @@ async fn load_and_serve<S: Shard>(context: &ShardContext, mailbox: &mut mpsc::Re
     let took_ms = context.env().now().duration_since(started).as_millis() as u64;
     match context.journal.log_end() {
         // A new broker has fifty empty shards, which are not worth fifty lines.
-        0 => tracing::debug!(shard = %context.name, "coordinator partition is empty"),
+        0 => tracing::debug!(shard = %context.name, "the coordinator has no state to load from this partition"),
         end => tracing::info!(shard = %context.name, end, took_ms, "coordinator partition loaded"),
     }
     ServingShard::new(context, shard).serve(mailbox).await
@@ -343,7 +343,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             Err(code) if !loses_journal(code) => {
                 tracing::warn!(
                     shard = %self.context.name, ?timer, %code,
-                    "the coordinator could not write a state change after a timeout, retrying"
+                    "a timer expired, but the coordinator could not write the resulting state change, retrying"
                 );
                 self.timers.set(timer, now + TIMER_RETRY_PAUSE);
                 Ok(())

@@ -101,7 +101,11 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
         MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &definition.source).map_err(invalid)?;
     let (source, asked) = (settings.client(), TakeoverInquiry { cluster_id: image.cluster_id.to_string() });
     let Takeover { mut topics, deleted, .. } = match source.ask(Destination::Any, &asked).await {
-        Err(why) if why.lacks_facts() => Err("failback requires the source to run this version of Ottla".to_owned()),
+        Err(why) if why.lacks_facts() => Err(
+            "cannot fail back: the standby cluster (this mirror's source) must run a version of Ottla that supports \
+             failback"
+                .to_owned(),
+        ),
         answer => answer.map_err(|why| format!("cannot query the source: {}", String::from(why))),
     }
     .map_err(invalid)?;
@@ -117,8 +121,9 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
     topics.retain(is_chosen);
     if topics.is_empty() {
         return Err(invalid(
-            "cannot fail back: the source has no stopped mirror of these topics. Run --stop on the standby cluster \
-             first, then --failback on the original cluster. To copy a topic that does not exist here, use --start"
+            "cannot fail back: the standby cluster has no stopped mirror for these topics. Run --stop on the standby \
+             cluster, then --failback on the original cluster. To copy a topic that the original cluster does not \
+             have, use --start"
                 .into(),
         ));
     }

@@ -91,7 +91,7 @@ async fn first_batches(
             let batch = match fetched {
                 // A new leader may not know yet that the batch is committed.
                 Ok(Some(fetched)) if fetched.unstable.end <= *offset => {
-                    Some(Err(format!("offset {offset} is not committed yet")))
+                    Some(Err(format!("offset {offset} is not below the high watermark yet")))
                 }
                 Ok(Some(fetched)) => first_batch(fetched.records, *offset).transpose(),
                 Ok(None) => Some(Ok(FoundBatch::OutOfRange)),

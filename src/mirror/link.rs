@@ -102,7 +102,11 @@ impl MirrorLink {
 impl MirrorStatus {
     pub fn note_unusable(&self, mirror: &str, why: &str) {
         if self.unusable.lock().replace(why.to_owned()).is_none() {
-            tracing::error!(mirror, why, "this broker cannot use the mirror's settings");
+            tracing::error!(
+                mirror,
+                why,
+                "cannot start the mirror on this broker because of an error in the mirror's settings"
+            );
         }
     }
 }

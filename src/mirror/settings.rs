@@ -78,7 +78,13 @@ impl MirrorSettings {
         let values = MirrorValues(&source.settings);
         values.check_keys()?;
         let shipped = |path: &str| {
-            let missing = || io::Error::new(io::ErrorKind::NotFound, "the file was not sent with the mirror settings");
+            let missing = || {
+                io::Error::new(
+                    io::ErrorKind::NotFound,
+                    "this file's content was not sent with the mirror settings. Set them with `ottla cluster-mirrors`, \
+                     which uploads the files that they refer to",
+                )
+            };
             source.files.get(path).cloned().ok_or_else(missing)
         };
         let security =
@@ -86,7 +92,10 @@ impl MirrorSettings {
         if let Some(key) =
             ["sasl.aws.credentials.file", "sasl.aws.credentials.endpoint"].iter().find(|it| !values.text(it).is_empty())
         {
-            return Err(format!("{key}: a mirror cannot read credentials from a custom file or endpoint"));
+            return Err(format!(
+                "{key}: a mirror cannot read credentials from a custom file or endpoint. Remove this setting and \
+                 choose another credential source with sasl.aws.credentials"
+            ));
         }
         let variable = |name: &str| config.cloud_variable(name).map(str::to_owned);
         let connector = with_iam_login(Connector::new(env, &security), &source.settings, &variable, true)?;

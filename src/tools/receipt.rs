@@ -14,20 +14,20 @@ use ottla_base::timestamps::timestamp_text;
 const COPIES: &str = "data that consumers have already read, and copies in other topics or clusters (dead-letter \
                       topics, changelogs, mirrors)";
 const MEMORY: &str = "the memory, swap and core dumps of running brokers";
-const OTHER_KEYS: &str =
-    "copies of the data under other record keys, and new records produced with the erased keys after the job started";
-const READABLE_BACKUPS: &str = "copies of the erased records that remain readable in older backups, disk snapshots, \
-                                older object versions and freed disk blocks";
-const OLD_RINGS: &str = "older copies of the encryption keys (key rings and tiered storage keys). These copies can \
-                         decrypt older backups until you rotate the root key and destroy the old root key";
+const OTHER_KEYS: &str = "records that hold the same data under a different record key, and records produced after the \
+     job started, even with an erased record key";
+const READABLE_BACKUPS: &str =
+    "older backups, disk snapshots, older object versions and freed disk blocks may still contain the erased records";
+const OLD_RINGS: &str = "copies of the key rings and tiered storage keys made before this job can still decrypt \
+     backups. To make them unusable, rotate the root key and destroy the previous one";
 const PLAIN_BACKUPS: &str = "backups, snapshots and freed disk blocks from before the topic was encrypted";
-const OLD_ROOT: &str = "the old root key, which is still configured on the nodes. Remove it only if this receipt lists \
-                        every controller-only node and you no longer need the backups that use that key";
-const OTHER_ROOTS: &str = "the root keys listed above differ: do not remove the old key yet. List the new key first on \
-                           every node, then rotate the root key again. Nodes that read their keys from an environment \
-                           variable need a restart first";
-const OLD_TIER: &str = "the former tiered storage bucket, which the brokers cannot reach because ottla.tier.url is not \
-                        set. You must delete the cluster's prefix from that bucket yourself";
+const OLD_ROOT: &str = "the old root key is still configured on the nodes. Before you remove it, check that every \
+     controller-only node is listed above as completed, and that you need no backup that uses the old key";
+const OTHER_ROOTS: &str = "not all nodes use the new root key, so do not remove the old key yet. Make the new key the \
+     first root key on every node, and restart nodes that read it from an environment variable. Then repeat the \
+     rotation";
+const OLD_TIER: &str = "the brokers cannot reach the tiered storage bucket because ottla.tier.url is no longer set. \
+     You must delete the cluster's prefix (all of its objects) from the bucket yourself";
 const CHECK_KEYS: &str =
     "Keys must match byte for byte: check the topic name and the spelling and encoding of the keys";
 
@@ -59,9 +59,14 @@ impl Receipt {
             true => format!("node {node} is unavailable: it will run the job when it returns"),
             false => format!("node {node} has not finished"),
         });
-        let departed = |node| format!("node {node} left the cluster without running the job: wipe its disks");
+        let departed = |node| {
+            format!(
+                "node {node} left the cluster before it ran this job, so it may still hold the old data or keys: wipe \
+                 its disks"
+            )
+        };
         let mut not_reached: Vec<String> = awaited.chain(job.departed.iter().map(departed)).collect();
-        not_reached.extend(job.awaits_tier.then(|| "tiered storage has not finished processing the job".to_owned()));
+        not_reached.extend(job.awaits_tier.then(|| "the work on tiered storage has not finished".to_owned()));
         if job.action == JobAction::RotateRoot && root_keys(&job).len() > 1 {
             not_reached.push(OTHER_ROOTS.to_owned());
         }
@@ -103,11 +108,13 @@ pub fn job_text(job: &JobDetails) -> String {
     let (topic, keys) = (printable(&job.topic), counted(job.keys, "key"));
     match job.action {
         JobAction::Erase => format!("erase {keys} from topic {topic}"),
-        JobAction::EraseAndRetire => format!("erase {keys} from topic {topic}, and retire its encryption keys"),
+        JobAction::EraseAndRetire => {
+            format!("erase {keys} from topic {topic}, and destroy the topic's old encryption keys")
+        }
         JobAction::Rotate => format!("rotate the encryption key of topic {topic}"),
-        JobAction::Retire => format!("retire the encryption keys of topic {topic}"),
+        JobAction::Retire => format!("destroy the old encryption keys of topic {topic}"),
         JobAction::RotateRoot => "rotate the root key".to_owned(),
-        JobAction::RetireDeleted => "retire the encryption keys of deleted topics".to_owned(),
+        JobAction::RetireDeleted => "destroy the encryption keys of deleted topics".to_owned(),
     }
 }
 
@@ -124,7 +131,7 @@ impl fmt::Display for Receipt {
         let parts = [
             ("Completed", &self.reached),
             ("Not completed", &self.not_reached),
-            ("Outside the brokers' control", &self.out_of_reach),
+            ("Data and keys that this job cannot remove", &self.out_of_reach),
         ];
         for (heading, lines) in parts.into_iter().filter(|(_, lines)| !lines.is_empty()) {
             write!(f, "\n{heading}:")?;
@@ -142,7 +149,11 @@ fn unmatched_keys(job: &JobDetails, keys: usize) -> Option<String> {
     Some(match removed {
         0 => format!("no key matched, so no record was removed. {CHECK_KEYS}"),
         _ => {
-            format!("at least {} of {} matched no record. {CHECK_KEYS}", grouped(unmatched), counted(keys, "key"))
+            format!(
+                "at least {} of {} matched no record in the topic. {CHECK_KEYS}",
+                grouped(unmatched),
+                counted(keys, "key")
+            )
         }
     })
 }
@@ -156,7 +167,7 @@ fn done(job: &JobDetails, who: &str, work: &JobWork, place: &str) -> String {
         JobAction::Retire => format!("{places} processed, {destroyed}"),
         JobAction::RetireDeleted => destroyed,
         JobAction::Rotate => "new data is encrypted with the new key".to_owned(),
-        JobAction::RotateRoot => format!("keys are wrapped by root key {}", work.root),
+        JobAction::RotateRoot => format!("the encryption keys are now protected by root key {}", work.root),
     };
     format!("{who}, at {}: {what}", timestamp_text(work.at_ms))
 }

@@ -54,7 +54,9 @@ impl RebalanceTrigger {
                 format!("{who} left because it did not call poll() within max.poll.interval.ms ({timeout}).")
             }
             RebalanceCause::Joined => format!("{who} joined."),
-            RebalanceCause::Left if self.is_unexplained() => format!("{who} left, but its process kept running."),
+            RebalanceCause::Left if self.is_unexplained() => {
+                format!("{who} left the group without shutting down, and gave no reason.")
+            }
             RebalanceCause::Left => format!("{who} left{saying}."),
             RebalanceCause::Removed => format!("{who} was removed by an administrator{saying}."),
             RebalanceCause::SessionExpired => {
@@ -64,7 +66,10 @@ impl RebalanceTrigger {
             RebalanceCause::SlowToSync => removed(&format!("did not fetch its assignment within {timeout}")),
             RebalanceCause::SlowToRevoke => removed(&format!("did not revoke its partitions within {timeout}")),
             RebalanceCause::Fenced => {
-                format!("{who} lost its partitions and rejoined, probably after being fenced.")
+                format!(
+                    "{who} lost its partitions and rejoined, probably because the coordinator had fenced it (removed \
+                     it from the group)."
+                )
             }
             RebalanceCause::StaticLeft => format!("{who} left; its partitions stay reserved for up to {session}."),
             RebalanceCause::StaticStayedAway => removed(&format!("left and did not rejoin within {session}")),
@@ -77,7 +82,7 @@ impl RebalanceTrigger {
                 "Partitions of a subscribed topic were initialized for the share group.".into()
             }
             RebalanceCause::Revoked => {
-                format!("{who} revoked partitions, which this rebalance assigns to other members.")
+                format!("{who} gave up some partitions so that this rebalance can assign them to other members.")
             }
             RebalanceCause::Rejoined => format!("{who} requested a rebalance{saying}."),
             RebalanceCause::SettingsChanged if self.member.is_some() => format!("{who} changed its settings."),
@@ -93,8 +98,7 @@ impl RebalanceTrigger {
             _ if self.is_inferred() => POLL_OR_UNSUBSCRIBE,
             RebalanceCause::PollInterval => POLL_MORE_OFTEN,
             RebalanceCause::Left if self.is_unexplained() => {
-                "A running consumer leaves its group when it unsubscribes or exceeds max.poll.interval.ms. Check the \
-                 consumer's log."
+                "The consumer probably unsubscribed or exceeded max.poll.interval.ms. Check the consumer's log."
             }
             RebalanceCause::SessionExpired if self.may_fall_silent => {
                 "The consumer was probably killed, frozen or disconnected from the broker. If the consumer uses \
@@ -129,18 +133,18 @@ impl RebalanceTrigger {
     fn evidence(&self) -> &'static str {
         match self.cause {
             RebalanceCause::SessionExpired if !self.lived_on => {
-                "the consumer made no progress for a full poll interval, then its heartbeats stopped and its session \
-                 expired"
+                "the consumer made no progress for max.poll.interval.ms, and then its session expired"
             }
             RebalanceCause::SessionExpired | RebalanceCause::StaticReplaced | RebalanceCause::Fenced => {
-                "the consumer's commits stalled for about one poll interval and its heartbeats stopped, but the same \
-                 process later rejoined"
+                "the consumer stopped committing for about max.poll.interval.ms and stopped sending heartbeats. It had \
+                 not crashed, because the same process later rejoined"
             }
             RebalanceCause::StaticStayedAway => {
-                "the consumer left the group while still running, and did not rejoin in time"
+                "the consumer left the group while still running, and did not rejoin within its session timeout"
             }
             _ => {
-                "the consumer's commits stalled for about one poll interval, then it left the group while still running"
+                "the consumer committed no offsets for about max.poll.interval.ms, and then left the group without \
+                 shutting down"
             }
         }
     }

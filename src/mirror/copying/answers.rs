@@ -184,7 +184,11 @@ impl<'a> AnswerRound<'a> {
             // As a rule the source's Metadata tells of its epoch first, but not after it was rebuilt on old disks.
             let wanted = Some(first.leader_epoch).filter(|epoch| *epoch < at.epoch.saturating_add(EPOCH_JUMP_MAX));
             self.raises.extend(wanted.map(|epoch| (*item, epoch + MIRROR_EPOCH_LEAD)));
-            return Err("copying is paused until this partition's leader epoch is raised above the source's".into());
+            return Err(
+                "copying is paused while the mirror automatically bumps this partition's leader epoch above the \
+                 source's"
+                    .into(),
+            );
         }
         link.status.copied_bytes.fetch_add(batches.len() as u64, Ordering::Relaxed);
         if item.note.accepted.contains_key(&item.partition.index()) {
@@ -254,7 +258,7 @@ impl<'a> AnswerRound<'a> {
         }
         let why = format!(
             "The source deleted offsets {from} to {} before they were copied. Use --recover to resume from offset \
-             {start}. Recovery also deletes all earlier records of the partition in this cluster.",
+             {start}, which deletes this cluster's records before that offset.",
             start - 1
         );
         self.fail(asked, MirrorCure::AcceptLoss, why);
@@ -277,12 +281,16 @@ impl<'a> AnswerRound<'a> {
             return true;
         }
         let (cure, effect) = match is_tiered {
-            true => (MirrorCure::CopyAnew, "recreate the topic (tiered data cannot be truncated)"),
-            false => (MirrorCure::AcceptLoss, "delete the records here too"),
+            true => (
+                MirrorCure::CopyAnew,
+                "delete this cluster's copy of the topic and copy it again, because tiered data cannot be truncated",
+            ),
+            false => (MirrorCure::AcceptLoss, "delete them from this cluster too"),
         };
         let why = format!(
-            "The source lost offsets {first} to {} after they were copied, possibly in an unclean leader election. To \
-             keep the records, use --stop --force. To resume mirroring, use --recover, which will {effect}.",
+            "The source lost offsets {first} to {}, possibly in an unclean leader election. This cluster still has \
+             those records. To keep them, end mirroring with --stop --force. To resume mirroring, use --recover, which \
+             will {effect}.",
             at.from - 1
         );
         self.fail(asked, cure, why);

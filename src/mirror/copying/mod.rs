@@ -64,7 +64,7 @@ pub async fn run(link: Arc<MirrorLink>) {
         if !raises.is_empty()
             && let Err(why) = shared.link.change(MirrorChange::RaiseEpochs(raises)).await
         {
-            tracing::debug!(mirror = shared.link.name, why, "cannot raise the mirror's leader epochs");
+            tracing::debug!(mirror = shared.link.name, why, "cannot bump the leader epochs of mirrored partitions");
         }
         if !are_all_led {
             ask_at = ask_at.min(env.now() + shared.link.settings.backoff);

@@ -121,7 +121,12 @@ async fn step(
     }
     let replicas = topic.partition(partition.index()).map_or(&[][..], |it| &it.replicas);
     let awaited = unlevel_replicas(partition, replicas);
-    let why = |id| format!("failback is waiting for the replica on broker {id} to be truncated or reassigned");
+    let why = |id| {
+        format!(
+            "failback is waiting for the replica on broker {id} to truncate its log. If that broker is permanently \
+             lost, reassign the replica"
+        )
+    };
     progress.lock().error = awaited.first().map(why);
     awaited.is_empty()
 }

@@ -149,12 +149,12 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     wanted.retain(|acl| {
         let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
         let fate = if is_older {
-            "copied because it predates the mirror"
+            "copied: it existed before the mirror, so it was not added for the cutover"
         } else {
-            "skipped: it is assumed to block producers for the cutover"
+            "not copied, because the mirror assumes that you added this ACL to stop producers for the cutover"
         };
         if may_be_fence(acl) {
-            notices.leave_out(Some(&acl.pattern.name), format!("the ACL that denies Write to User:* is {fate}"));
+            notices.leave_out(Some(&acl.pattern.name), format!("the source's Deny Write ACL for User:* is {fate}"));
         }
         is_older || !may_be_fence(acl)
     });
@@ -178,8 +178,8 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         .cloned()
         .partition(|acl| was_revoked.contains(&format!("{REVOKED}{acl}")));
     for acl in &revoked {
-        let why = format!("{acl} was deleted in this cluster before the failover, but still exists at the source");
-        notices.fail(None, format!("{why}. Delete the ACL at the source, or add it again here"));
+        let why = format!("the source's {acl} is not copied back: it was deleted here before the failover");
+        notices.fail(None, format!("{why}. Delete it at the source, or recreate it here if it is still needed"));
     }
     let gone = has.difference(&wanted).filter(|acl| made.contains(&acl.to_string())).filter(follows);
     let gone: Vec<AclFilter> = gone.map(AclFilter::exactly).collect();

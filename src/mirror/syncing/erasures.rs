@@ -40,8 +40,8 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     let sees_all = copies.all(|(topic, _)| view.topics.contains_key(&*topic.name));
     let mut notices = Notices::of(Area::Erasures);
     for note in made(link, UNSHARED) {
-        let why = "the source missed an erasure job that ran in this cluster. The erased records are still readable \
-                   at the source: repeat the erasure there";
+        let why = "the source missed an erasure: the job ran only in this cluster, so the records are still readable \
+             at the source. Run the same erasure there";
         notices.leave_out(note.strip_prefix(UNSHARED), why);
     }
     let repeated = repeat(link, local, (last.map_or(0, |(id, _)| id), Vec::new()), sees_all).await;
@@ -64,7 +64,8 @@ pub async fn exchange(
         let salt = from_hex(&job.salt);
         shared.extend(salt);
         if conflict.is_none() && salt.is_some_and(|salt| !own.contains(&salt)) && misses_diverged(job, epochs) {
-            conflict = Some(overlap(job, "at the source would miss records that only this cluster has"));
+            conflict =
+                Some(overlap(job, "of the source cluster would fail to erase records that exist only in this cluster"));
         }
     };
     for_each_job(&link.source, &topics, look).await?;
@@ -80,7 +81,10 @@ pub async fn exchange(
                 continue;
             };
             if reaches_new_records(job, epochs) {
-                return Err(overlap(job, "in this cluster would also erase newer records from the source"));
+                return Err(overlap(
+                    job,
+                    "of this cluster would also erase newer records when they are copied from the source",
+                ));
             }
             link.parts.metadata.give_order(new).await.map_err(|why| format!("erasure job {}: {why}", job.id))?;
             unshared.insert(format!("{UNSHARED}{}", job.topic));
@@ -107,9 +111,10 @@ fn reaches_new_records(job: &JobDetails, epochs: &BTreeMap<PartitionName, Diverg
 
 fn overlap(JobDetails { id, topic, .. }: &JobDetails, effect: &str) -> String {
     format!(
-        "cannot fail back {topic}: the leader epochs of the two clusters overlap. Erasures select records by epoch, so \
-         erasure job {id} {effect}. To recover: (1) run the erasure on both clusters; (2) run --stop --force --topics \
-         {topic}; (3) save any records you need with `ottla consume`; (4) delete the topic here and run --start"
+        "cannot fail back {topic}: the leader epochs, by which erasure jobs select records, were used by both clusters \
+         for different records. Erasure job {id} {effect}. Run the erasure on both clusters, then run --stop --force \
+         --topics {topic}. Save any records you need with `ottla consume`. Then delete the topic in this cluster and \
+         run --start"
     )
 }
 
@@ -167,9 +172,9 @@ fn local_job(link: &MirrorLink, job: &JobDetails, id_of: fn(&MirroredTopic) -> u
     let hashes: Option<Vec<u128>> = job.hashes.iter().map(|hash| from_hex(hash)).collect();
     let (salt, hashes) = from_hex(&job.salt).zip(hashes.filter(|it| !it.is_empty())).ok_or_else(|| {
         format!(
-            "cannot repeat erasure job {} because the source withholds the keys of the records to erase. Grant the \
-             mirror's principal ClusterAction at the source. To skip the erasure instead, use --alter to set \
-             erasures.exclude",
+            "cannot apply the source's erasure job {} to this cluster. The source withholds the keys to erase unless \
+             the mirror's principal has the ClusterAction permission there. To skip the erasure instead, use --alter \
+             to set erasures.exclude",
             job.id
         )
     })?;

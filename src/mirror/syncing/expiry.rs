@@ -19,7 +19,10 @@ pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopi
         let expiring = reported().filter_map(|(index, it)| Some((index, it.expiring.as_ref()?)));
         forecasts.extend(expiring.map(|(index, forecast)| (PartitionName::new(&topic.name, index), forecast)));
         if let skipped @ 1.. = reported().map(|(_, progress)| progress.skipped).sum::<i64>() {
-            let why = format!("skipped {} that the source deleted during the initial copy", counted(skipped, "offset"));
+            let why = format!(
+                "the mirror skipped {} during the initial copy, because the source had already deleted the records",
+                counted(skipped, "offset")
+            );
             notices.leave_out(Some(&topic.name), why);
         }
     }
@@ -34,7 +37,7 @@ pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopi
         for (topic, (unread, limits)) in by_topic.into_iter().filter(|(_, (unread, _))| *unread > 0) {
             let text = format!(
                 "after cutover, retention will delete {} of {topic} that the group has not read. To keep these \
-                 records, set {} on the source topic",
+                 records, set {} on the source topic; the mirror copies the setting to this cluster",
                 counted(unread, "record"),
                 limits.remedy()
             );

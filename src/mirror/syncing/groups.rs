@@ -119,8 +119,8 @@ impl GroupCopier {
         let moved =
             self.read(link, GroupRound::Last, &mut notices).await.map_err(|why| Area::Groups.error(None, why))?;
         let moved = moved.filter(|_| !sabotage::on(sabotage::LastOffsetsUncopied));
-        let moved =
-            moved.map(|group| about(&group, "still committing offsets at the source: stop its consumers".into()));
+        let moved = moved
+            .map(|group| about(&group, "still committing offsets at the source: stop the group's consumers".into()));
         moved.or(notices.into_blocking()).map_or(Ok(()), Err)
     }
 

@@ -160,7 +160,8 @@ impl MirrorSyncer<'_> {
         let access = match failback::awaits_access(link) {
             true => Err(Area::Failback.error(
                 None,
-                "ACLs and users will be copied after failback has saved the records that exist only in this cluster",
+                "ACLs and users are not copied yet. Failback must first save the records that exist only in this \
+                 cluster (--failback --save FILE)",
             )),
             false => access::copy(link, local).await.and(self.users.copy(link, round == GroupRound::Last).await),
         };

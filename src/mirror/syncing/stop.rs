@@ -91,7 +91,7 @@ pub async fn check_identity(link: &MirrorLink, local: &KafkaClient, ends: &Parti
     for (name, verdict) in Box::pin(check_last_batches(link, local, filled.collect())).await {
         let why = match verdict {
             Ok(true) => continue,
-            Ok(false) => "has different last records here and at the source".into(),
+            Ok(false) => "has diverged from the source: the last record batch differs".into(),
             Err(why) => format!("cannot be compared with the source: {why}"),
         };
         return Err(Area::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)));
@@ -156,7 +156,11 @@ pub async fn watch(link: &MirrorLink, view: &SourceView) {
     if !changes.is_empty()
         && let Err(why) = link.change(MirrorChange::Late(changes)).await
     {
-        tracing::debug!(mirror = link.name, why, "cannot store the offsets of records written after cutover");
+        tracing::debug!(
+            mirror = link.name,
+            why,
+            "cannot record in the cluster metadata that the source was written to after cutover"
+        );
     }
 }
 

@@ -195,14 +195,10 @@ fn new_topics<'a>(
                 {
                     continue;
                 }
-                let what = if is_replaced {
-                    "this copy is outdated: the topic was recreated at"
-                } else {
-                    "new records reached"
-                };
+                let what = if is_replaced { "the topic was deleted and recreated on" } else { "new records reached" };
                 format!(
-                    "{what} the source after cutover. To copy the topic again, delete it here and use --start. \
-                     Otherwise, {EXCLUDE}"
+                    "{what} the source after cutover. To copy the topic again, delete it in this cluster and run \
+                     `ottla cluster-mirrors --start`. To ignore the topic, {EXCLUDE}"
                 )
             }
             (topic, Some(here), Some(note)) if here.id.0 == note.id => {

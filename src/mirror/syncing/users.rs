@@ -43,8 +43,8 @@ impl UserCopier {
                 if link.source.describe_users(None).await.is_ok_and(|users| !users.is_empty()) {
                     notices.leave_out(
                         None,
-                        "users are copied only if the source's authorizer grants ClusterAction to the mirror's \
-                         principal",
+                        "SCRAM credentials are not copied. To read them, the mirror's principal needs an authorizer on \
+                         the source that grants it ClusterAction",
                     );
                 }
                 Ok(())

@@ -44,8 +44,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "reader",
         aliases: &["consumer", "DeveloperRead"],
-        summary: "Consumes from the role's topics with the role's consumer groups. Can also reset offsets and read the \
-                  topics' schemas",
+        summary: "Allows consuming from the specified topics with the specified consumer groups, resetting offsets, \
+             and reading the topics' schemas",
         needs: &[ResourceType::Topic, ResourceType::Group],
         topics: &[Read, Describe, DescribeConfigs],
         groups: &[Read, Describe, DescribeConfigs],
@@ -55,7 +55,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "writer",
         aliases: &["producer", "DeveloperWrite"],
-        summary: "Produces to the role's topics, with or without transactions, and registers their schemas",
+        summary: "Allows producing to the specified topics, with or without transactions, and registering their \
+             schemas",
         needs: &[ResourceType::Topic],
         topics: &[Write, Describe, DescribeConfigs],
         groups: &[],
@@ -65,7 +66,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "manager",
         aliases: &["DeveloperManage"],
-        summary: "Creates, alters and deletes the role's topics and groups. Cannot read records",
+        summary: "Allows creating, altering and deleting the specified topics and groups, but not reading records",
         needs: &[ResourceType::Topic],
         topics: MANAGE_TOPICS,
         groups: MANAGE_GROUPS,
@@ -75,8 +76,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "owner",
         aliases: &["developer", "ResourceOwner"],
-        summary: "Has full access to the role's resources. Can run Kafka Streams applications whose application.id \
-                  starts with the role's prefix",
+        summary: "Grants full access to the specified resources. Allows running Kafka Streams applications whose \
+             application.id starts with the specified prefix",
         needs: &[ResourceType::Topic],
         topics: &[All],
         groups: &[All],
@@ -86,7 +87,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "viewer",
         aliases: &["auditor"],
-        summary: "Views the whole cluster, including settings, lag and ACLs. Cannot read records or make changes",
+        summary: "Allows viewing the whole cluster, including settings, lag and ACLs, but not reading records or \
+             making changes",
         needs: &[],
         topics: SEE,
         groups: SEE,
@@ -96,8 +98,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "operator",
         aliases: &["ClusterAdmin"],
-        summary: "Manages all topics, groups, brokers and quotas. Includes Alter on the cluster (for reassignments), \
-                  which also allows changing ACLs",
+        summary: "Allows managing all topics, groups, brokers and quotas. Includes Alter on the cluster (for \
+             reassignments), which also allows changing ACLs",
         needs: &[],
         topics: MANAGE_TOPICS,
         groups: MANAGE_GROUPS,
@@ -107,7 +109,7 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "security-admin",
         aliases: &["UserAdmin"],
-        summary: "Manages users, roles and ACLs, and can therefore grant itself any permission",
+        summary: "Allows managing users, roles and ACLs. Members can therefore grant themselves any permission",
         needs: &[],
         topics: &[Describe],
         groups: &[Describe],
@@ -117,7 +119,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "admin",
         aliases: &["SystemAdmin"],
-        summary: "Has full access, but cannot act as a broker or controller, or manage other users' delegation tokens",
+        summary: "Grants full access with two exceptions: acting as a cluster node, and managing other users' \
+             delegation tokens",
         needs: &[],
         topics: &[All],
         groups: &[All],
@@ -163,12 +166,12 @@ impl RolePreset {
         for (resource_type, operations) in self.rights() {
             let (patterns, word) = (self.patterns(resource_type, scope), resource_word(resource_type));
             if patterns.is_empty() && self.needs.contains(&resource_type) {
-                return Err(format!("The {preset} preset requires a prefix or a {word} name (* for all)"));
+                return Err(format!(
+                    "The {preset} preset requires a prefix for resource names, or an exact {word} name (* for all)"
+                ));
             }
             if operations.is_empty() && scope.names.iter().any(|(named, _)| *named == resource_type) {
-                return Err(format!(
-                    "The {preset} preset grants no {word} permissions, so it does not accept a {word} name"
-                ));
+                return Err(format!("Remove the {word} name: the {preset} preset grants no {word} permissions"));
             }
             for pattern in &patterns {
                 acls.extend(operations.iter().map(|operation| allowing(&principal, *operation, pattern)));

@@ -14,7 +14,8 @@ use ottla_security::acl::Acl;
 use ottla_security::groups_claim::GROUPS_CLAIM;
 use ottla_security::roles::{GROUP, MEMBERS, RoleMembership, USER, role_of};
 
-const NO_ROLES: &str = "Roles have no effect on this broker: it runs Kafka or an earlier version of Ottla";
+const NO_ROLES: &str =
+    "Access control roles have no effect on this broker, because it runs Kafka or an earlier version of Ottla";
 
 /// The ACLs of a cluster, and the roles that they make.
 #[derive(Debug)]
@@ -62,12 +63,13 @@ impl ClusterAccess {
         let is_group = |principal: &String| principal.split_once(':').is_some_and(|(kind, _)| kind == GROUP);
         let has_groups = self.roles.values().flat_map(|role| &role.members).any(is_group);
         let dormant = format!(
-            "Ignoring {} stored by an earlier version of Ottla. To activate a membership, review the role's \
-             permissions and assign the member again",
+            "Roles do not apply to {} stored by an earlier version of Ottla. Review each role's permissions, then \
+             assign the role to its members again",
             counted(facts.dormant_count, "membership")
         );
         let unread = format!(
-            "Assigning a role to a user group has no effect yet: clients have no groups until {GROUPS_CLAIM} is set"
+            "Roles assigned to identity provider groups have no effect yet: clients have no groups until \
+             {GROUPS_CLAIM} names the token claim that lists them"
         );
         let warnings = [(facts.dormant_count > 0, dormant), (has_groups && !facts.reads_groups, unread)];
         warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, sentence)| sentence).collect()
@@ -76,8 +78,8 @@ impl ClusterAccess {
     /// What an administrator must know before a role is created, where new ACLs can take rights from other clients.
     pub fn closing_warning(&self) -> Option<&'static str> {
         self.facts.as_ref()?.allows_without_acl.then_some(
-            "allow.everyone.if.no.acl.found is set, so resources without ACLs are open to all clients. If this role \
-             adds an ACL to such a resource, clients without a matching ACL will lose access to it",
+            "allow.everyone.if.no.acl.found is set, so resources without ACLs are open to all clients. Creating this \
+             role adds ACLs. Once a resource has an ACL, clients without a matching ACL lose access to it",
         )
     }
 
@@ -117,8 +119,8 @@ impl ClusterAccess {
                 || async { Ok(client.ask(Destination::Any, &inquiry).await?.roles.iter().any(|it| it == role)) };
             if !becomes_visible(client, counts).await {
                 return Err(AccessError::Invalid(format!(
-                    "The membership of {member} is stored but not yet in effect. If the active controller runs an \
-                     earlier version of Ottla, upgrade the controller and assign the member again"
+                    "The role was assigned to {member}, but the assignment has not taken effect yet. If the active \
+                     controller runs an earlier version of Ottla, upgrade the controller and assign the role again"
                 )));
             }
         }

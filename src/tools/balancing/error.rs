@@ -29,8 +29,8 @@ impl From<BalancingError> for String {
         match error {
             BalancingError::NotFound(why) | BalancingError::Invalid(why) => why,
             BalancingError::Client(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => format!(
-                "{}. Viewing a plan requires Describe on the cluster. Starting and cancelling require AlterConfigs. \
-                 Removing a node requires Alter",
+                "{}. Balancing needs permissions on the cluster: viewing a plan requires Describe, starting and \
+                 cancelling require AlterConfigs, and removing a node requires Alter",
                 String::from(error)
             ),
             BalancingError::Client(error) => error.into(),

@@ -22,7 +22,7 @@ pub fn parse_rate(text: &str) -> Result<u64, String> {
     };
     match (number.parse::<f64>().map_err(|_| wrong())? * f64::from(unit_bytes)).round() {
         ..1.0 => Err("the rate is too low: expected at least 1 byte per second".into()),
-        rate if rate >= i64::MAX as f64 => Err("the rate is too high".into()),
+        rate if rate >= i64::MAX as f64 => Err("the rate is too high: expected less than 2^63 bytes per second".into()),
         rate => Ok(rate as u64),
     }
 }

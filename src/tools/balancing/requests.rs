@@ -66,7 +66,7 @@ pub async fn plan_run(
     let staying = plan.brokers.iter().filter(|it| it.is_registered && !it.is_draining && !it.is_gone).count();
     if replication_factor > staying {
         return Err(BalancingError::Invalid(format!(
-            "Replication factor {replication_factor} is too high: the cluster has only {} available for replicas. Add \
+            "Replication factor {replication_factor} is too high: the cluster has only {} that can host replicas. Add \
              brokers or choose a lower replication factor",
             counted(staying, "broker")
         )));

@@ -57,12 +57,12 @@ fn expect(code: i16, expected: ErrorCode) -> Result<(), String> {
 impl Probes<'_> {
     pub(super) async fn run(&mut self, target: &Target) {
         let outcome = self.cluster(target).await;
-        self.note("Metadata describes the cluster", outcome);
+        self.note("The Metadata API returns the cluster's brokers", outcome);
         self.conditions().await;
         let outcome = self.unknown_version(target).await;
         self.note("An ApiVersions request with an unknown version gets a v0 response (KIP-511)", outcome);
         let outcome = self.order().await;
-        self.note("Responses on one connection arrive in request order", outcome);
+        self.note("Ordering of responses on one connection", outcome);
         let name = format!("ottla-doctor-{}", self.client.env().random_uuid());
         let outcome = self.unknown_topic(&name).await;
         self.note("Metadata for an unknown topic", outcome);
@@ -142,7 +142,7 @@ impl Probes<'_> {
         );
         let (all, _) = (all?, versions?);
         self.cluster.push(("topics".into(), all.topics.len().to_string()));
-        Ok("two requests in flight".into())
+        Ok("checked with two pipelined requests".into())
     }
 
     async fn unknown_topic(&mut self, name: &str) -> ProbeResult {
@@ -182,7 +182,7 @@ impl Probes<'_> {
         let outcome = self.idempotence(name, end).await;
         self.note("Idempotent producer", outcome);
         let outcome = self.corrupt(name).await;
-        self.note("Produce with an invalid checksum", outcome);
+        self.note("A Produce request with an invalid checksum is rejected", outcome);
         let outcome = self.delete(name).await;
         self.note("DeleteTopics", outcome);
     }
@@ -241,7 +241,9 @@ impl Probes<'_> {
         let request = ProduceRequest::default().with_acks(-1).with_timeout_ms(TIMEOUT_MS).with_topic_data(vec![topic]);
         let answer = self.call(PRODUCE, &request).await?;
         let partition = answer.responses.first().and_then(|topic| topic.partition_responses.first());
-        partition.map(|found| (found.error_code, found.base_offset)).ok_or("the response omits the partition".into())
+        partition
+            .map(|found| (found.error_code, found.base_offset))
+            .ok_or("the Produce response has no entry for the test partition".into())
     }
 
     async fn round_trip(&mut self, name: &str, codec: Codec, expected: i64) -> ProbeResult {
@@ -272,7 +274,7 @@ impl Probes<'_> {
             .with_topics(vec![topic]);
         let answer = self.call(FETCH, &request).await?;
         let partition = answer.responses.first().and_then(|topic| topic.partitions.first());
-        let partition = partition.ok_or("the response omits the partition")?;
+        let partition = partition.ok_or("the Fetch response has no entry for the test partition")?;
         expect(partition.error_code, ErrorCode::None)?;
         partition.records.clone().ok_or("no records".into())
     }
@@ -285,7 +287,7 @@ impl Probes<'_> {
             let request = ListOffsetsRequest::default().with_replica_id(BrokerId(-1)).with_topics(vec![topic]);
             let answer = self.call(LIST_OFFSETS, &request).await?;
             let partition = answer.topics.first().and_then(|topic| topic.partitions.first());
-            let partition = partition.ok_or("the response omits the partition")?;
+            let partition = partition.ok_or("the ListOffsets response has no entry for the test partition")?;
             expect(partition.error_code, ErrorCode::None)?;
             found.push(partition.offset);
         }

@@ -132,7 +132,8 @@ impl fmt::Display for ProbeReport {
         let failed = self.checks.iter().filter(|check| check.outcome.is_err()).count();
         writeln!(
             f,
-            "\n{} APIs match Kafka 4.4, {} differ in versions, {} missing, {} extra; {} of {} behaviours differ",
+            "\nAPIs compared with Kafka 4.4: {} identical, {} with different versions, {} missing, {} extra. Checks \
+             failed: {} of {}",
             count(Comparison::Same),
             count(Comparison::Differs),
             count(Comparison::Missing),

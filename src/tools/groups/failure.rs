@@ -64,7 +64,7 @@ impl fmt::Display for GroupChangeError {
             Self::NoSuchGroup => write!(f, "The group does not exist"),
             Self::HasMembers { members, .. } => write!(
                 f,
-                "The group has {}. Stop its consumers, wait until its state is Empty, and try again",
+                "The group has {}. Stop its consumers: the group must be inactive. Try again when its state is Empty",
                 counted(*members, "member")
             ),
             Self::NoOffsets => write!(f, "The group does not exist or has no committed offsets. Specify a topic"),
@@ -103,9 +103,9 @@ fn named<'a>(names: impl ExactSizeIterator<Item = &'a PartitionName>) -> String 
 fn advice(code: ErrorCode) -> &'static str {
     match code {
         ErrorCode::UnknownMemberId | ErrorCode::RebalanceInProgress => {
-            " (a member has joined the group; stop it first)"
+            " (a member has joined the group; stop that member first)"
         }
-        ErrorCode::GroupSubscribedToTopic => " (a member is subscribed to the topic; stop it first)",
+        ErrorCode::GroupSubscribedToTopic => " (a member is subscribed to the topic; stop that member first)",
         ErrorCode::GroupAuthorizationFailed => " (requires Read on the group)",
         ErrorCode::TopicAuthorizationFailed => " (requires Read on the topic)",
         _ => "",

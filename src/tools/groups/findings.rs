@@ -73,7 +73,7 @@ impl GroupReport {
                 finding(Neutral, &format!("This Kafka Connect cluster has {}", counted(*members, "worker")), advice)
             }
             None if has_offsets => finding(Troubled, "Lag is unknown because a partition leader is not responding", ""),
-            None => finding(Neutral, &format!("The group has {has} and no committed offsets"), ""),
+            None => finding(Neutral, &format!("The group has {has}. It has no committed offsets"), ""),
             Some(0) if *members == 0 => finding(Neutral, "The group has no members and no lag", ""),
             Some(_) if *members == 0 => {
                 let advice = "Start the group's consumers, or delete the group if it is no longer needed.";
@@ -86,7 +86,8 @@ impl GroupReport {
                     let others =
                         if lag.offsets == Some(0) { "has no lag".into() } else { format!("is {}", behind(lag)) };
                     let advice = format!(
-                        "In the other partitions, the group {others}. A consumer that fails on its first record never commits an offset."
+                        "The group {others} in the partitions that have committed offsets. If a partition has none, \
+                         its consumer may be failing on the first record."
                     );
                     let sentence =
                         format!("Lag is unknown for {} without a committed offset", counted(unknown, "partition"));

@@ -170,7 +170,7 @@ impl PlannedReset {
     pub fn note(&self) -> &'static str {
         match self.is_clamped {
             true if self.change.to == self.end => "limited to the log end offset",
-            true => "limited to the log start offset",
+            true => "raised to the log start offset",
             false => "",
         }
     }

@@ -43,12 +43,14 @@ impl MirrorTopicChoice {
         let but = if self.exclude.is_empty() { "" } else { " after applying --exclude" };
         for (pattern, regex) in self.patterns.include.iter().zip(&self.include) {
             if !chosen.clone().any(|topic| regex.is_match(topic)) {
-                return Err(format!("No topic in {of} fully matches {pattern:?}{but}"));
+                return Err(format!(
+                    "No topic in {of} matches {pattern:?}{but}. The pattern must match the whole topic name"
+                ));
             }
         }
         match self.exclude.is_empty() || chosen.count() > 0 {
             true => Ok(()),
-            false => Err(format!("The --exclude option excludes every selected topic in {of}")),
+            false => Err(format!("No topics remain in {of} after applying --exclude")),
         }
     }
 }
@@ -69,7 +71,7 @@ mod tests {
         assert_eq!(chosen(&["orders", "p.*"], &[]).unwrap(), ["orders", "pay"]);
         assert_eq!(chosen(&[], &["o.*"]).unwrap(), ["pay"]);
         assert!(chosen(&["orders", "pa"], &[]).unwrap_err().contains("\"pa\""));
-        assert!(chosen(&[], &[".*"]).unwrap_err().contains("excludes every selected topic"));
+        assert!(chosen(&[], &[".*"]).unwrap_err().contains("No topics remain"));
         assert!(chosen(&["a)|(b"], &[]).unwrap_err().contains("not a valid regular expression"));
     }
 }

@@ -34,8 +34,8 @@ pub async fn await_diverged(
                 let diverged = it.progress.as_ref().filter(|_| topic.failback == Some(FailbackPhase::Saving));
                 let name = PartitionName::new(&topic.name, it.partition);
                 let why = format!(
-                    "{name} is not ready for failback yet. The partition may be waiting for a leader, for records to \
-                     be committed, or for the source's erasure jobs to be applied"
+                    "{name} is not ready for failback yet. The partition needs a leader, and its records must be fully \
+                     replicated. Any records erased at the source must also be erased in this cluster first"
                 );
                 diverged.and_then(|it| it.aborted_from.zip(it.diverged.clone())).map(|found| (name, found)).ok_or(why)
             })

@@ -89,7 +89,9 @@ pub fn losses(mirror: &MirrorFacts) -> Vec<String> {
     }
     if unsure > 0 {
         let unsure = counted(unsure, "partition");
-        sentences.push(format!("Lag is unknown for {unsure}: any remaining records on the source will not be copied"));
+        sentences.push(format!(
+            "Lag is unknown for {unsure}. A forced cutover skips any records that have not been copied yet"
+        ));
     }
     sentences
 }
@@ -112,7 +114,7 @@ mod tests {
         let wanted = [
             "t-1: offsets 5 to 7 will not be copied",
             "t-1: open transactions will be aborted, starting at offset 3",
-            "Lag is unknown for 2 partitions: any remaining records on the source will not be copied",
+            "Lag is unknown for 2 partitions. A forced cutover skips any records that have not been copied yet",
         ];
         assert_eq!(losses(&mirror), wanted);
         assert_eq!(super::progress(&mirror), "1 topic MIRRORING, lag unknown");

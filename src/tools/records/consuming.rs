@@ -100,7 +100,8 @@ impl Consumption {
                 missing => {
                     let keys = counted(missing, "key");
                     return Err(format!(
-                        "the output lacks {keys} whose records were compacted or deleted during the run; try again"
+                        "the output is missing {keys}, because records were compacted or deleted while the topic was \
+                         being read. Run the command again for a consistent result"
                     ));
                 }
             }

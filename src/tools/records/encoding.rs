@@ -103,7 +103,10 @@ impl RecordEncoder {
                 (outcome, others) => {
                     let first = schema.parsed.record_name(&[]).filter(|_| outcome.is_ok());
                     let all = first.map_or_else(|| others.clone(), |first| format!("{first}, {others}"));
-                    Err(format!("select the message type with --message or --key-message; the input fits {all}"))
+                    Err(format!(
+                        "select the message type with --message or --key-message; the input is valid for these types: \
+                         {all}"
+                    ))
                 }
             }
         };

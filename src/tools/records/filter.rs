@@ -93,7 +93,11 @@ impl FilterTest {
                     let why = why.lines().last().unwrap_or_default().trim_start_matches("error: ");
                     Err(format!("invalid regular expression: {why}"))
                 }
-                Err(_) => Err("the regex is too large. Use fewer repetitions, or [0-9] instead of \\d".into()),
+                Err(_) => Err(
+                    "the compiled regex is too large. Use smaller repetition counts, or replace Unicode classes such \
+                     as \\d with ASCII ranges such as [0-9]"
+                        .into(),
+                ),
             }
         };
         let compares = |results| Ok(FilterTest::Compares(text.to_owned(), results));
@@ -167,7 +171,9 @@ impl RecordCondition {
         }
         if bare.is_none() && operand.split(' ').any(|word| ["and", "or", "&&", "||"].contains(&&*word.to_lowercase())) {
             return Err(
-                "a condition cannot contain and/or. Repeat --where for \"and\", or put the value in quotes".into()
+                "the operators AND and OR are not supported. To require several conditions, repeat --where. If the \
+                 word is part of the value, quote the value"
+                    .into(),
             );
         }
         let steps = |path: &str| path.split('.').filter(|step| !step.is_empty()).map(str::to_owned).collect();

@@ -55,8 +55,8 @@ impl InputChecks {
             if let Some(subject) = self.subject.as_ref().filter(|_| !has_header && Framed::parse(value, None).is_err())
             {
                 (self.warn)(&format!(
-                    "the topic has the schema subject {subject}, but the values are stored as plain text. Use --encode \
-                     to serialize them"
+                    "a schema is registered for this topic (subject {subject}), but you are producing plain text. Use \
+                     --encode to serialize the values with that schema"
                 ));
             }
         }
@@ -129,8 +129,8 @@ fn partitioner_warning(
         None => "Partitions may have been added, or the topic's producers use a custom partitioner".to_owned(),
     };
     Some(format!(
-        "{missed} of {all} sampled keys are not in the partition that {} chooses, so new records and tombstones may \
-         miss the existing ones. {remedy}",
+        "{missed} of {all} sampled keys are not in the partition that the {} partitioner selects. New records and \
+         tombstones may go to a different partition than existing records with the same key. {remedy}",
         chosen.name()
     ))
 }

@@ -157,9 +157,10 @@ fn encoding_of(beginning: &[u8]) -> Result<InputEncoding, &'static str> {
         [0xff, 0xfe, 0, 0, ..] | [0, 0, 0xfe, 0xff, ..] => Err("the input is UTF-32; save it as UTF-8"),
         [0xff, 0xfe, ..] => Ok(InputEncoding::Utf16(u16::from_le_bytes)),
         [0xfe, 0xff, ..] => Ok(InputEncoding::Utf16(u16::from_be_bytes)),
-        [b' '..=b'~', 0, b' '..=b'~', 0, ..] | [0, b' '..=b'~', 0, b' '..=b'~', ..] => {
-            Err("the input appears to be UTF-16 without a byte order mark; save it as UTF-8, or add --exact")
-        }
+        [b' '..=b'~', 0, b' '..=b'~', 0, ..] | [0, b' '..=b'~', 0, b' '..=b'~', ..] => Err(
+            "the input appears to be UTF-16 without a byte order mark. Save it as UTF-8, or add --exact to produce the \
+             bytes unchanged",
+        ),
         _ => Ok(InputEncoding::Unchanged),
     }
 }

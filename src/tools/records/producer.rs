@@ -275,7 +275,10 @@ impl ProduceFailure {
         let mut sentence =
             format!("line {}: {}. {before} written before this line", self.line, self.why.trim_end_matches('.'));
         if self.stored_later > 0 {
-            sentence += &format!(", plus {} from later lines in other partitions", grouped(self.stored_later));
+            sentence += &format!(
+                ". Other partitions also accepted {} of the records after this line",
+                grouped(self.stored_later)
+            );
         }
         if self.in_doubt > 0 {
             sentence += &format!("; {} more may have been written without an acknowledgement", grouped(self.in_doubt));
@@ -331,7 +334,7 @@ impl ProducerRound {
         let (line, mut why) = (batch.lines[0], String::from(error.clone()));
         if error.code() == ErrorCode::MessageTooLarge {
             let bytes = counted(batch.bytes.len(), "byte");
-            why = format!("{why}: the record is {bytes}, which exceeds the topic's max.message.bytes");
+            why = format!("{why}: the record size ({bytes}) exceeds the topic's max.message.bytes");
         }
         match self.on_refusal {
             Some(report) if is_fault_of_records(error.code()) => report(line, &why),

@@ -69,7 +69,9 @@ async fn push_lines(
                 None if notes.iter().any(|note| note.schema.is_some()) => {
                     return Err(at(
                         lines.number(),
-                        "the record was deserialized with a schema; add --encode to serialize it again".into(),
+                        "this input line holds a record that `ottla consume` decoded with a schema; add --encode to \
+                         serialize it again"
+                            .into(),
                     ));
                 }
                 None => {}
@@ -79,7 +81,10 @@ async fn push_lines(
             {
                 let has = counted(producer.partitions(), "partition");
                 let why = format!("partition {partition} does not exist: the topic has {has}");
-                return Err(at(lines.number(), format!("{why}; use --ignore-partitions to partition records by key")));
+                return Err(at(
+                    lines.number(),
+                    format!("{why}; use --ignore-partitions to choose partitions by key, not from the input"),
+                ));
             }
             if let Some(checks) = &mut checks {
                 checks.check(lines.number(), &record, producer).await;

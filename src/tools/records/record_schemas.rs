@@ -137,7 +137,7 @@ impl RecordSchemas {
             };
             if names.len() > REFERENCED_MAX {
                 return Err(SchemaLoadFailure::Unusable(format!(
-                    "the schema refers to more than {REFERENCED_MAX} others"
+                    "the schema has more than {REFERENCED_MAX} direct or indirect schema references"
                 )));
             }
             let version = next["version"].as_u64().and_then(|number| number.try_into().ok());

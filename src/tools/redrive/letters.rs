@@ -71,7 +71,10 @@ pub fn letters(fetched: FetchedBatches, from: Offset) -> Result<(Vec<Letter>, Of
         match full_at.map_err(failed)? {
             Some(offset) if letters.is_empty() => {
                 let most = DECODED_BYTES_MAX >> 20;
-                return Err(format!("offset {offset}: the record exceeds {most} MiB or {HEADERS_MAX} headers"));
+                return Err(format!(
+                    "offset {offset}: the record exceeds either the size limit ({most} MiB) or the header limit \
+                     ({HEADERS_MAX} headers)"
+                ));
             }
             Some(next) => return Ok((letters, next)),
             None => {}

@@ -34,7 +34,7 @@ impl SentMemory {
         if text.is_empty() {
             return Ok(memory);
         }
-        let wrong = || format!("the committed offset metadata was not written by a redrive: {text:.40}");
+        let wrong = || format!("the committed offset metadata was not written by `ottla redrive`: {text:.40}");
         let mut digits = text.strip_prefix(PREFIX).ok_or_else(wrong)?.bytes();
         let mut at = memory.start;
         while digits.len() > 0 {

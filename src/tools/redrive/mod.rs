@@ -93,7 +93,10 @@ pub async fn run(
     let (client, mut noted) = (KafkaClient::new(connector, plan.bootstrap.clone(), "ottla-redrive"), env.now());
     let mut watch = |RedriveProgress { looked_at, total, sent, is_first_run }| {
         if looked_at == 0 && is_first_run && !plan.again && total > 0 {
-            note(&format!("group {} has no progress from an earlier run: starting from the first record", plan.memory));
+            note(&format!(
+                "group {} has no progress from an earlier run (no committed offsets): starting from the first record",
+                plan.memory
+            ));
         } else if looked_at > 0 && env.now().duration_since(noted) >= NOTE_EVERY {
             noted = env.now();
             note(&format!("{looked_at} of {total} records scanned, {sent} sent"));
@@ -251,8 +254,9 @@ impl RedriveRun<'_> {
         }
         let is_full = || {
             format!(
-                "{}-{partition}: cannot save the redrive's progress at offset {}: the list of skipped records is too \
-                 long to store in group {}. Redrive the skipped records, or specify another group with --memory",
+                "{}-{partition}: cannot save progress at offset {}: too many records were skipped to list them in the \
+                 offset metadata of consumer group {}. Redrive the skipped records, or track progress in another group \
+                 with --memory GROUP",
                 plan.topic, offsets.start, plan.memory
             )
         };

@@ -58,11 +58,13 @@ impl OriginalRecords {
                  copies of them"
             )),
             Some(found) if found.is_transactional && self.are_unstable => Err(format!(
-                "the original records in topic {topic} are blocked by an open transaction: try again after it completes"
+                "the original records in topic {topic} are blocked by an open transaction, so they cannot be read for \
+                 the redrive. Try again after the transaction completes"
             )),
             Some(found) if self.is_younger(client, &found, letter).await? => Err(format!(
-                "the records at the original offsets in topic {topic} are newer than their dead-letter records and may \
-                 be unrelated. The topic may have been recreated, or its producers may use future timestamps"
+                "the records at the original offsets in topic {topic} are newer than the dead-letter records, so they \
+                 may not be the records that failed. Check whether the topic was recreated or its producers use future \
+                 timestamps"
             )),
             Some(found) => Ok(found),
         })

@@ -84,8 +84,8 @@ impl Filter {
         let may_pick = names(&self.origins, &origin.topic) && origin.error.contains(&self.error);
         if may_pick && !self.readers.is_empty() && origin.reader.is_empty() {
             return Err(
-                "the headers do not identify the consumer group, so --group cannot select these records. Select them \
-                 by original topic with --from"
+                "the headers do not identify the consumer group, so --group cannot select these records. Use --from \
+                 TOPIC to select records by their original topic instead"
                     .into(),
             );
         }

@@ -58,8 +58,8 @@ impl TrustedOrigins {
         let objection = self.of_todays_writers(client, plan, (topic, usage)).await?;
         let earlier = self.suspect_before.get(&partition).map_or(0, |[earlier, _]| *earlier);
         let is_suspect = offset < earlier && !plan.filter.origins.iter().any(|named| named == topic);
-        let why = "during an earlier redrive, a user could write to the dead-letter topic but had no access to the \
-                   original topic";
+        let why = "these records may have been written by a user without access to the original topic (an earlier \
+             redrive found such a user)";
         Ok(objection.or(is_suspect.then(|| forgery(plan, why, topic, usage))))
     }
 
@@ -75,7 +75,9 @@ impl TrustedOrigins {
         };
         let is = |key: &str, value: &str| settings.get(key).is_some_and(|it| it == value);
         if INTERNAL_PREFIXES.iter().any(|prefix| topic.starts_with(prefix)) || is("ottla.registry.topic", topic) {
-            let why = format!("the headers refer to internal topic {topic}");
+            let why = format!(
+                "the dead-letter headers name {topic} as the original topic, but redrive does not use internal topics"
+            );
             return Ok(Some(OriginObjection { why, allows_copies: false, is_of_a_writer: false }));
         } else if plan.filter.origins.iter().any(|named| named == topic) {
             return Ok(None);
@@ -91,7 +93,9 @@ impl TrustedOrigins {
                 let has_roles = rules.iter().flatten().any(|rule| role_of(&rule.principal).is_some());
                 let writer = stranger(&rules, &if has_roles { memberships(client).await? } else { Vec::new() }, usage);
                 let lack = match usage {
-                    OriginUse::Destination => format!("not to {topic}, which does not contain these records"),
+                    OriginUse::Destination => {
+                        format!("has no Write permission on {topic}, and these records were not found in that topic")
+                    }
                     _ => format!("has no access to {topic}"),
                 };
                 writer.map(|writer| format!("{writer} can write to {}, but {lack}", plan.topic))
@@ -113,7 +117,10 @@ impl TrustedOrigins {
 
 fn forgery(plan: &RedrivePlan, why: &str, topic: &str, usage: OriginUse) -> OriginObjection {
     let place = if plan.is_from_console { "in the Source topic field:" } else { "with --from" };
-    let why = format!("the headers may be forged: {why}. Confirm the topic {place} {topic}");
+    let why = format!(
+        "the dead-letter headers cannot be trusted: {why}. If you trust these records, confirm their original topic \
+         {place} {topic}"
+    );
     OriginObjection { why, allows_copies: usage == OriginUse::Destination, is_of_a_writer: true }
 }
 

@@ -35,7 +35,9 @@ impl RestoredBatches<'_> {
         }
         let records_at = self.next_stored()?;
         if records_at < position {
-            return Err(format!("the backup is corrupt (run ottla verify): two batches contain offset {records_at}"));
+            return Err(format!(
+                "the backup is corrupt: two batches contain offset {records_at}. Check it with `ottla verify`"
+            ));
         }
         let batch = match self.ahead.pop_front_if(|_| records_at == position) {
             Some((header, bytes)) => RestoredBatch::of(&header, &bytes, self.next_stored()?),

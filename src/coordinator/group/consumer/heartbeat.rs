@@ -57,7 +57,7 @@ impl ConsumerGroupHeartbeat {
             .flatten()
             .any(|text| text.len() > STRING_BYTES_MAX)
         {
-            "A name is longer than 32767 bytes."
+            "The group ID, member ID or subscription regex is longer than 32767 bytes."
         } else {
             return self.check_assignor(assignors);
         };

@@ -46,7 +46,7 @@ impl StreamsGroupHeartbeat {
         } else if self.epoch < LEAVING_STATIC {
             return Err(invalid(format!("MemberEpoch is {}, but must be greater than or equal to -2.", self.epoch)));
         } else if is_long {
-            "A name is longer than 32767 bytes."
+            "The group ID or member ID is longer than 32767 bytes."
         } else {
             return self.check_topology();
         };

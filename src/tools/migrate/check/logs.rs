@@ -63,7 +63,7 @@ pub(super) async fn estimate(
     report: &mut MoveReport,
 ) {
     let Some(sizes) = report.told(
-        "the data size, and whether any topics are hidden from this user",
+        "the size of the source's data, and whether ACLs hide any source topics",
         inventory.sizes.as_ref().map_err(Clone::clone),
     ) else {
         return;

@@ -104,7 +104,10 @@ pub fn note_iam(report: &mut MoveReport) {
 async fn count_rights(source: &KafkaClient, scope: &MigrationScope, report: &mut MoveReport) -> bool {
     match source.describe_quotas().await {
         Err(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
-            report.find(DENIED, "DescribeConfigs on the cluster, for quotas and group settings");
+            report.find(
+                DENIED,
+                "DescribeConfigs on the cluster, the permission needed to read quotas and group settings",
+            );
         }
         quotas => report.quotas = report.told("quotas", quotas).map(|quotas| quotas.len()),
     }
@@ -125,7 +128,7 @@ async fn count_rights(source: &KafkaClient, scope: &MigrationScope, report: &mut
             return false;
         }
         Err(error) => {
-            report.lacks("Describe on the cluster, to list ACLs and all groups", error.code());
+            report.lacks("Describe on the cluster, the permission needed to list ACLs and all groups", error.code());
         }
     }
     true

@@ -96,9 +96,16 @@ impl MoveReport {
 
     fn time(&self) -> String {
         let (Some(copy_ms), Some(rate)) = (self.copy_ms, self.rate) else {
-            let why =
-                if self.bytes.is_some() { "no records could be read; specify --rate" } else { "the size is unknown" };
-            return if self.bytes == Some(0) { "none: the topics are empty".into() } else { format!("unknown: {why}") };
+            let why = if self.bytes.is_some() {
+                "no records could be read to measure the copy speed; specify the speed with --rate"
+            } else {
+                "the size is unknown"
+            };
+            return if self.bytes == Some(0) {
+                "no time is needed for copying, because the topics are empty".into()
+            } else {
+                format!("unknown: {why}")
+            };
         };
         let origin = rate.sample_bytes.map_or("as specified by --rate".into(), |bytes| {
             format!("measured by reading {} on this machine; copying to the target may be slower", byte_size(bytes))
@@ -127,7 +134,11 @@ impl fmt::Display for MoveReport {
         let tasks = counted(self.count(FindingLevel::Task), "task");
         match self.count(FindingLevel::Blocker) {
             0 => write!(f, "The checks found no blockers; {tasks} to complete before cutover."),
-            blockers => write!(f, "The migration is blocked: {} and {tasks}.", counted(blockers, "blocker")),
+            blockers => write!(
+                f,
+                "The migration is blocked. Resolve the {} and {tasks} listed above.",
+                counted(blockers, "blocker")
+            ),
         }
     }
 }

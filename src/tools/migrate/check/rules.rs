@@ -32,7 +32,8 @@ macro_rules! rules {
 }
 
 rules! {
-    DENIED Blocker "denied" "The user is not authorized to read everything that the mirror needs",
+    DENIED Blocker "denied" "The user lacks permissions that the mirror needs on the source's topics, groups or \
+        cluster",
         "Grant the user Describe and DescribeConfigs on the topics, groups and cluster, and Read on the topics. To \
          skip a topic instead, use --exclude.";
     UNREADABLE Blocker "unreadable" "Some of the data to migrate is unavailable on the source",
@@ -45,22 +46,24 @@ rules! {
         "Authentication or authorization uses Java plugins, which Ottla cannot run",
         "Authenticate with PLAIN, SCRAM, OAUTHBEARER or client certificates instead. Use ACLs for authorization, and \
          ssl.principal.mapping.rules to map certificates to principals.";
-    ONLY_KERBEROS Blocker "only-kerberos" "Kerberos is the only SASL mechanism, and Ottla does not support it",
+    ONLY_KERBEROS Blocker "only-kerberos" "Kerberos is the only SASL mechanism enabled on the source, and Ottla does \
+        not support Kerberos",
         "Enable SCRAM or OAUTHBEARER on the source and switch the clients to that mechanism before you migrate.";
-    CLASH Blocker "topic-clash" "These topic names are already used by unrelated topics on the target",
+    CLASH Blocker "topic-clash" "The target already has topics with these names, and they are not copies of the \
+        source's topics",
         "Delete these topics on the target, or skip them with --exclude.";
     NO_AUTHORIZER Blocker "no-authorizer"
         "The source has ACLs, but the target has no authorizer and would allow all requests",
         "Start the target with authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer.";
     EXPIRING Blocker "unread-records-expire"
-        "Retention would delete unconsumed records after the migration. Ottla deletes expired records sooner than \
-         Kafka does: 1 MiB at a time, not a whole segment at a time",
+        "Retention would delete unconsumed records after the migration. Kafka keeps expired records until their whole \
+        segment expires, but Ottla deletes them sooner, in steps of 1 MiB",
         "Apply the listed retention setting to each topic on the source, or let the consumer groups catch up. If a \
          group is unused, delete the group.";
     LOST_ENCRYPTION Blocker "lost-encryption"
         "The source encrypts these topics, but the target has no root encryption key",
-        "Set ottla.encryption.root.key on the target. To store these topics in plaintext instead, add ottla.encrypt to \
-         the mirror's topic.properties.exclude.";
+        "Set ottla.encryption.root.key on the target. To store these topics in plaintext instead, stop the mirror from \
+        copying the topic setting ottla.encrypt: add it to topic.properties.exclude.";
 
     HOSTED_RIGHTS Task "hosted-permissions" "These permissions are not Kafka ACLs and are not migrated",
         "Create users and ACLs for your applications on the target (`ottla users`, `ottla acls`). If you rely on the \
@@ -85,16 +88,17 @@ rules! {
          plugins.";
     TIERED Task "tiered-storage"
         "The source uses Kafka's tiered storage, whose format Ottla cannot read",
-        "The mirror fetches the tiered data through the source's brokers, so the target's disks need space for it \
-         until the cutover. The size and time estimates omit tiered data. To use Ottla's tiered storage after the \
-         cutover, set ottla.tier.url and remote.storage.enable.";
+        "The mirror copies the source's tiered data to the target's local disks. Allow extra space and time, because \
+        the estimates omit this data. After the cutover, you can move it to Ottla's tiered storage by setting \
+        ottla.tier.url and remote.storage.enable.";
     BROKER_SETTINGS Task "broker-settings" "Broker settings are not migrated, and the target's values may differ",
         "Add the settings that you want to keep to the target's server.properties.";
     REFUSED_VALUE Task "refused-value" "Ottla does not accept the values of these settings and would use its defaults \
                                         instead",
         "On the source, change these settings to values that Ottla accepts (see `ottla docs configuration`).";
     SHARE_GROUPS Task "share-groups"
-        "Share groups with lag may receive acknowledged records again, because only their start offsets are migrated",
+        "Share consumers may receive records that they have already acknowledged. Only each share group's start \
+        offsets are migrated, not the acknowledgements of later records",
         "Stop the producers and let the groups acknowledge all records before the cutover. Before Kafka 4.2, the \
          source does not report share group lag, so records may still be redelivered.";
     LONG_TRANSACTION Task "open-transaction"
@@ -104,14 +108,15 @@ rules! {
     OLD_CLIENTS Task "old-clients"
         "Some consumers appear to use sarama, judging by their client ID. Older sarama releases use API versions that \
          Kafka 4 and Ottla have dropped",
-        "Set ottla.old.request.versions.enable=true on the target. Without this setting, sarama 1.38 cannot commit \
-         offsets, regardless of its Config.Version.";
+        "Set ottla.old.request.versions.enable=true on the target. Old releases of the Go client sarama need this \
+        setting. For example, 1.38 cannot commit offsets without it, even if you change Config.Version.";
 
     OLD_VERSIONS Note "old-request-versions"
-        "The source supports API versions that Kafka 4 and Ottla have dropped. This check cannot detect whether your \
-         clients use them",
-        "Check the source's JMX metric DeprecatedRequestsPerSec (before Kafka 3.7, RequestsPerSec by version). To \
-         accept most of the dropped API versions, set ottla.old.request.versions.enable on the target.";
+        "Old clients may fail after the migration: the source accepts old API versions that Kafka 4 and Ottla reject. \
+        This check cannot detect such clients",
+        "Old clients are in use if the source's JMX metric DeprecatedRequestsPerSec is above zero. Before Kafka 3.7, \
+        check the versions in RequestsPerSec instead. To accept old versions of APIs other than Produce and Fetch, set \
+        ottla.old.request.versions.enable on the target.";
     OLD_FORMATS Note "old-formats"
         "Some records use message format v0 or v1 (only the first batch of each partition was checked)",
         "The mirror converts these records to message format v2 and preserves their offsets. Clients older than Kafka \
@@ -121,8 +126,8 @@ rules! {
          the supported settings.";
     INHERITED Note "inherited-settings"
         "Some topics rely on source broker defaults that differ from Ottla's defaults",
-        "The mirror preserves the source's defaults by setting them as overrides on each mirrored topic. To apply them \
-         to new topics too, change the target's broker defaults.";
+        "Mirrored topics keep the source's values as topic-level overrides. If new topics need the same values, change \
+        the target's broker defaults.";
     NO_EFFECT Note "no-effect" "These settings have no effect in Ottla",
         "Run `ottla docs configuration` to see why Ottla ignores each of these settings.";
     FUTURE_TIMESTAMPS Note "future-timestamps"
@@ -133,12 +138,12 @@ rules! {
         "To migrate these topics, change the --exclude patterns so that they no longer match. Use the same patterns in \
          the mirror's topics.exclude setting.";
     EXPIRING_READ Note "records-expire"
-        "After the migration, retention will delete old records that no consumer group still needs (counts are \
-         approximate)",
+        "After the migration, retention will delete some old records. No consumer group is waiting to read them. The \
+        counts are approximate",
         "To keep these records, apply the listed retention setting to each topic on the source.";
-    FENCES Note "fences" "These ACLs deny Write to all users",
-        "The mirror skips these ACLs, assuming that you added them to stop producers for the cutover. An ACL on \
-         specific topics is still copied if it predates the mirror.";
+    FENCES Note "fences" "These ACLs block all users from writing",
+        "The mirror copies such an ACL only if it names specific topics and existed before the mirror was created. The \
+        mirror assumes that you added the others to stop producers for the cutover.";
     MIRRORED Note "already-there"
         "These topics were already mirrored or imported: they exist on the target with the same topic IDs",
         "Run `ottla migrate compare` to verify that these topics were copied completely.";

@@ -22,7 +22,11 @@ pub(super) async fn find(clients: [&KafkaClient; 2], [source, target]: [&TopicIn
         judge_names(&ours, &theirs, report);
     }
     if let Err(error) = &target.sizes {
-        report.find_at(UNCHECKED, "target topics hidden from this user", error.code());
+        report.find_at(
+            UNCHECKED,
+            "whether the target has topics that this user is not authorized to describe",
+            error.code(),
+        );
     }
     let brokers = target.cluster.brokers.len();
     for topic in source.topics.iter().filter(|topic| topic.replication_factor() > brokers) {

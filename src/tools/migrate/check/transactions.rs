@@ -88,10 +88,15 @@ fn judge(
     let idle = format!("its last record is {} old", time_span(idle_ms));
     Some(match known {
         Some(known) if known.state.starts_with("Prepare") || known.partitions.contains(partition) => return None,
-        Some(known) => (HANGING, format!("unknown to the coordinator of {}", known.transactional_id)),
-        None if evidence.is_list_complete => (HANGING, "unknown to all coordinators".into()),
+        Some(known) => (
+            HANGING,
+            format!("the transaction coordinator for {} has no record of this transaction", known.transactional_id),
+        ),
+        None if evidence.is_list_complete => {
+            (HANGING, "hanging: no transaction coordinator has a record of this transaction".into())
+        }
         None if idle_ms > evidence.timeout_max_ms => {
-            (HANGING, format!("{idle}, which exceeds transaction.max.timeout.ms"))
+            (HANGING, format!("{idle}, so the transaction has been open for longer than transaction.max.timeout.ms"))
         }
         None => (LONG_TRANSACTION, idle),
     })

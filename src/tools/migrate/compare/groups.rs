@@ -56,8 +56,10 @@ pub(super) async fn compare_groups(
                         let positions = share_positions(clients[0], group).await.unwrap_or_default();
                         let compared = positions.iter().filter(|(name, _)| is_compared(&name.topic));
                         if let repeats @ 1.. = compared.map(|(_, position)| position.repeats).sum::<i64>() {
-                            let why =
-                                format!("the target may redeliver {}", counted(repeats, "already processed record"));
+                            let why = format!(
+                                "the target may redeliver {} to this share group",
+                                counted(repeats, "already processed record")
+                            );
                             report.leave_out(format_args!("group {id}"), why);
                         }
                     }
@@ -119,7 +121,10 @@ pub(super) fn compare_commits(
     }
     if moved_on > 0 {
         let ahead = if plan.moment == MoveMoment::AfterStop { Target } else { Source };
-        let why = format!("{ahead} has newer commits in {}", counted(moved_on, "partition"));
+        let why = format!(
+            "{ahead} has more recent committed offsets than the other cluster in {}",
+            counted(moved_on, "partition")
+        );
         report.leave_out(format_args!("group {group}"), why);
     }
     report

@@ -77,7 +77,7 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
     });
     if let Err(error) = &source.sizes {
         let why = format!("cannot check whether ACLs hide any topics or groups: {}", String::from(error.clone()));
-        report.leave_out("source topics and groups hidden from this user", why);
+        report.leave_out("source topics and groups that you are not authorized to describe", why);
     }
     for topic in source.topics.iter().filter(|topic| !target.hidden.contains(&topic.name)) {
         let ours = topic.partitions.len();
@@ -98,7 +98,7 @@ fn compare_topics(inventories @ [source, target]: [&TopicInventory; 2], plan: &C
     }
     for topic in &target.topics {
         if source.topic(&topic.name).is_none() && !source.hidden.contains(&topic.name) {
-            report.leave_out(&topic.name, "the topic is listed only on the target");
+            report.leave_out(&topic.name, "the topic exists on the target but was not found on the source");
         }
     }
     report

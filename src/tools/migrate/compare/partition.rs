@@ -17,7 +17,8 @@ use ottla_base::phrases::counted;
 use ottla_client::PartitionName;
 use ottla_records::{BatchHeader, Record, batches, crc_matches, layout, old_formats, records};
 
-const AFTER_STOP: &str = "if the target has been in use since the cutover, add --after-stop";
+const AFTER_STOP: &str =
+    "if the target has been in use since the cutover, add --after-stop to ignore the changes made since then";
 
 /// One partition, as far as it has been compared.
 pub(super) struct PartitionWalk {
@@ -131,8 +132,7 @@ impl PartitionWalk {
         } else if !lacking.is_empty() && self.moment == MoveMoment::AfterStop {
             self.found.leave_out(&self.name, format_args!("{}: deleted on the target", span(&lacking)));
         } else if !lacking.is_empty() {
-            let detail =
-                format!("the source still has {}, but the target's log starts later; {AFTER_STOP}", span(&lacking));
+            let detail = format!("the target has deleted {}, which the source still has; {AFTER_STOP}", span(&lacking));
             self.differs(DiscrepancyKind::LogStart, lacking.start, detail);
         }
         (self.at, self.fetched) = (source.max(target), Default::default());
@@ -245,12 +245,15 @@ impl PartitionWalk {
                 unchecked += 1;
                 continue;
             }
-            let detail = format!("only {} has this record, and it is the latest for its key", lone.holder);
+            let detail = format!(
+                "only {} has this record. Compaction cannot explain this, because no newer record has the same key",
+                lone.holder
+            );
             self.differs(lone_kind(lone.holder), lone.offset, detail);
         }
         for (count, why) in [
-            (explained, "removed by compaction in the other cluster"),
-            (unchecked, "possibly removed by compaction in the other cluster, but this was not checked"),
+            (explained, "removed by compaction on either the source or the target"),
+            (unchecked, "compaction may have removed the missing copies, but this was not checked"),
         ] {
             if count > 0 {
                 self.found.leave_out(&self.name, format_args!("{} on one side only: {why}", counted(count, "record")));
@@ -312,7 +315,7 @@ fn difference(source: PlacedRecord<'_>, target: PlacedRecord<'_>) -> Option<(Dis
         (DiscrepancyKind::Timestamp, both(|(batch, record)| record.timestamp(batch).to_string()))
     } else if transaction(source_batch) != transaction(target_batch) {
         let of = |(batch, _): PlacedRecord<'_>| match batch.is_transactional() {
-            true => format!("in a transaction from producer {}", batch.producer_id),
+            true => format!("written in a transaction by producer {}", batch.producer_id),
             false => "not in a transaction".into(),
         };
         (DiscrepancyKind::Transaction, both(of))

@@ -137,7 +137,7 @@ impl ComparisonReport {
                 "There were no records or group offsets to compare".into()
             }
             (0, 0) if self.not_compared.is_empty() => "The clusters match".into(),
-            (0, 0) => "The clusters match, except for the items not compared".into(),
+            (0, 0) => "The clusters match in everything that was compared. The skipped items are listed above".into(),
             (0, _) => format!("Inconclusive: {unread}"),
             (count, 0) => format!("The clusters differ: {}", counted(count, "difference")),
             (count, _) => format!("The clusters differ: {}, and {unread}", counted(count, "difference")),
@@ -154,7 +154,10 @@ impl fmt::Display for ComparisonReport {
         let (records, by_bytes) = (counted(self.equal_records, "record"), grouped(self.equal_by_bytes));
         writeln!(f, "Compared: {partitions}, {read}.")?;
         let offsets = counted(self.equal_group_offsets, "group offset");
-        writeln!(f, "Equal: {records} ({by_bytes} in byte-identical batches); {offsets}.")?;
+        writeln!(
+            f,
+            "Identical in both clusters: {records} ({by_bytes} of them in byte-identical batches) and {offsets}."
+        )?;
         write!(f, "{}.", self.verdict())
     }
 }
