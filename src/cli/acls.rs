@@ -98,7 +98,8 @@ struct AclResourceArgs {
     #[arg(long, value_name = "ID")]
     delegation_token: Vec<String>,
 
-    /// A user resource. ACLs on a user control access to that user's delegation tokens and role membership.
+    /// A user as the resource of the ACL, not as its principal. Such an ACL governs access to that user's delegation
+    /// tokens and role membership.
     #[arg(long, value_name = "PRINCIPAL")]
     user_principal: Vec<String>,
 }

@@ -126,8 +126,8 @@ impl BalanceArgs {
         self.shared.print_if_json(&next);
         if next.partitions_left > 0 {
             return Err(format!(
-                "The balancing run ended with {} still to move. Either it was cancelled, or the cluster changed while \
-                 it ran. Run `ottla balance` again.",
+                "The balancing run ended with {} still to move. Either it was cancelled, or the cluster changed in \
+                 the meantime. Run `ottla balance` again.",
                 counted(next.partitions_left, "partition")
             ));
         }

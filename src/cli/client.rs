@@ -245,7 +245,7 @@ pub(super) fn run_client(client: impl AsyncFnOnce(Env) -> ExitCode) -> ExitCode 
 fn block_on(client: Pin<Box<dyn Future<Output = ExitCode> + '_>>) -> ExitCode {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime.block_on(client),
-        Err(failure) => refuse(&format!("cannot start the runtime: {failure}"), 1),
+        Err(failure) => refuse(&format!("cannot initialize asynchronous I/O: {failure}"), 1),
     }
 }
 

@@ -72,7 +72,9 @@ impl ClientsArgs {
                 );
             }
             if found.has_more {
-                print_error("ottla: warning: the list may be incomplete: a broker has more clients than it can track");
+                print_error(
+                    "ottla: warning: some clients may be missing: a broker's client list has reached its size limit",
+                );
             }
             let headings = ["CLIENT ID", "PRINCIPAL", "HOST", "SOFTWARE", "CONNECTED", "WRITES", "READS"];
             match (json, found.clients.is_empty()) {

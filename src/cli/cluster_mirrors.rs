@@ -40,28 +40,29 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 The --mirror-config file contains client properties for the source cluster. Lists are comma-separated,
 and patterns are regular expressions that match the whole name. This command resolves placeholders
 (config.providers), reads the key stores and trust stores, and sends the result to the cluster,
-which stores it. Defaults are shown in brackets.
+which stores it.
   bootstrap.servers                      the source's address, reachable from the brokers; required
   security.protocol, sasl.*, ssl.*       as for any client
   sasl.aws.*                             region and credentials for Amazon MSK with IAM
-  topics.include, topics.exclude         topics that --start can mirror [.*] [__.*]
-  groups.include, groups.exclude         groups whose offsets are copied [.*] []
-  acls.include, acls.exclude             ACLs to copy, as type;name;operation;permission;principal [*] []
-  users.include, users.exclude           SCRAM users to copy from an Ottla source [.*] []
-  erasures.include, erasures.exclude     topics whose erasures are also applied here [.*] []
+  topics.include, topics.exclude         topics that --start can mirror (default: all except __.*)
+  groups.include, groups.exclude         groups whose offsets are copied (default: all)
+  acls.include, acls.exclude             ACLs to copy, as type;name;operation;permission;principal (default: all)
+  users.include, users.exclude           SCRAM users to copy from an Ottla source (default: all)
+  erasures.include, erasures.exclude     topics for which `ottla erase` on the source also applies here (default: all)
   topic.properties.exclude               topic settings that are not copied
-  replication.factor                     for mirrored topics [the source's, or default.replication.factor if higher]
-  fetch.max.bytes                        limit per partition in a fetch response [1048576]
-  fetch.response.max.bytes               [10485760]
-  fetch.wait.max.ms, fetch.backoff.ms    [500] [250]
-  request.timeout.ms, client.id          [30000] [ottla-mirror-NAME]
-  mirror.unclean.leader.election.enable  discard records that the source has lost [false]
+  replication.factor                     replicas of a mirrored topic (default: as on the source, but at least
+                                         default.replication.factor)
+  fetch.max.bytes                        limit per partition in a fetch response (default: 1048576)
+  fetch.response.max.bytes               default: 10485760
+  fetch.wait.max.ms, fetch.backoff.ms    defaults: 500 and 250
+  request.timeout.ms, client.id          defaults: 30000 and ottla-mirror-NAME
+  mirror.unclean.leader.election.enable  discard records that the source has lost (default: false)
 
 Exit codes:
   0  success, or nothing to do
   1  the request was rejected, a pattern matched no topic, a mirrored topic was not created in time,
      or a cutover did not complete. --describe also exits with 1 if a partition has failed, or if the
-     source has received records since a cutover that was not forced
+     source has received records since the cutover (unless you used --force)
   2  invalid command line
 
 Examples:
@@ -96,7 +97,8 @@ pub(super) struct ClusterMirrorsArgs {
     #[arg(long)]
     force: bool,
 
-    /// With --failback: save the records that exist only on this cluster to this new file, in `consume --json` format
+    /// With --failback: the file to create for records that exist only on this cluster. The format is that of `consume
+    /// --json`
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
 
@@ -142,9 +144,8 @@ struct MirrorActionArgs {
     #[arg(long, help_heading = ACTIONS)]
     stop: bool,
 
-    /// Fail back to this cluster from the Ottla cluster that took over (the mirror's source). Local topics become
-    /// read-only while the missing records are copied. Records that exist only on this cluster are saved to the --save
-    /// file and then removed
+    /// Copy records back to this cluster after a failover. The mirror's source must be the Ottla cluster that took
+    /// over. Local topics become read-only. Records that exist only locally are saved (see --save) and then removed
     #[arg(long, help_heading = ACTIONS)]
     failback: bool,
 
@@ -156,13 +157,13 @@ struct MirrorActionArgs {
     #[arg(long, help_heading = ACTIONS)]
     resume: bool,
 
-    /// Resume mirroring of failed partitions. This action can lose records, so run `--describe --failed` first to see
-    /// what would be lost
+    /// Resume mirroring of failed partitions. This can skip source records or delete records from this cluster. Use
+    /// `--describe --failed` first to see what would be lost
     #[arg(long, help_heading = ACTIONS)]
     recover: bool,
 
-    /// Delete a mirror after the cutover (--stop), keeping its topics. Ottla then stops checking whether clients still
-    /// write to the source
+    /// Delete a mirror whose cutover is complete. Its topics are kept. Until the mirror is deleted, it reports any late
+    /// writes to the source
     #[arg(long, help_heading = ACTIONS)]
     delete: bool,
 

@@ -50,17 +50,17 @@ pub(super) enum ClientCommand {
     KafkaConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
     #[command(hide = true)]
     KafkaConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
-    #[command(hide = true, long_about = None, about = "Produce JSON lines as serialized records, like Confluent's tool of this name")]
+    #[command(hide = true, long_about = None, about = "Read JSON lines and produce them as Avro records")]
     KafkaAvroConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
-    #[command(hide = true, long_about = None, about = "Print serialized records as JSON, like Confluent's tool of this name")]
+    #[command(hide = true, long_about = None, about = "Consume Avro records and print them as JSON")]
     KafkaAvroConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
-    #[command(hide = true, long_about = None, about = "Produce JSON lines as serialized records, like Confluent's tool of this name")]
+    #[command(hide = true, long_about = None, about = "Read JSON lines and produce them as Protobuf records")]
     KafkaProtobufConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
-    #[command(hide = true, long_about = None, about = "Print serialized records as JSON, like Confluent's tool of this name")]
+    #[command(hide = true, long_about = None, about = "Consume Protobuf records and print them as JSON")]
     KafkaProtobufConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
-    #[command(hide = true, long_about = None, about = "Produce JSON lines as serialized records, like Confluent's tool of this name")]
+    #[command(hide = true, long_about = None, about = "Read JSON lines and produce them as JSON Schema records")]
     KafkaJsonSchemaConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
-    #[command(hide = true, long_about = None, about = "Print serialized records as JSON, like Confluent's tool of this name")]
+    #[command(hide = true, long_about = None, about = "Consume JSON Schema records and print them as JSON")]
     KafkaJsonSchemaConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
 }
 

@@ -84,11 +84,11 @@ enum ConfigsAction {
 
 #[derive(Args)]
 struct ConfigOwnerArgs {
-    /// A topic.
+    /// Show or change the settings of this topic.
     #[arg(long, global = true, help_heading = OWNER)]
     topic: Option<String>,
 
-    /// A single broker.
+    /// Show or change the settings of the broker with this ID.
     #[arg(long, global = true, value_name = "ID", help_heading = OWNER)]
     broker: Option<i32>,
 
@@ -146,7 +146,7 @@ impl ConfigsArgs {
         };
         let owner = match self.owner.read() {
             Ok(ConfigOwner::AllQuotas) if !changes.is_empty() => {
-                return refuse("--quotas is read-only: to change a quota, specify --user, --client-id or --ip", 2);
+                return refuse("--quotas only lists quotas. To change one, use --user, --client-id or --ip instead", 2);
             }
             Ok(owner) => owner,
             Err(why) => return refuse(&why, 2),

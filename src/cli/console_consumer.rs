@@ -113,15 +113,15 @@ pub(super) struct ConsoleConsumerArgs {
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair)]
     command_property: Vec<(String, String)>,
 
-    /// Deprecated name of --formatter-property.
+    /// Deprecated alias for --formatter-property.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with = "formatter_property")]
     property: Vec<(String, String)>,
 
-    /// Deprecated name of --command-config.
+    /// Deprecated alias for --command-config.
     #[arg(long = "consumer.config", value_name = "FILE", conflicts_with = "command_config")]
     consumer_config: Option<PathBuf>,
 
-    /// Deprecated name of --command-property.
+    /// Deprecated alias for --command-property.
     #[arg(long, value_name = "KEY=VALUE", value_parser = pair, conflicts_with = "command_property")]
     consumer_property: Vec<(String, String)>,
 }

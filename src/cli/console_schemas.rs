@@ -98,7 +98,9 @@ impl SchemaProperties<'_> {
             text.map(Ok).or_else(|| file.map(|path| read_text(Path::new(path.trim())))).transpose()
         };
         let (text, references) = (text_of(format!("{part}.schema"))?, text_of(format!("{part}.refs"))?);
-        let invalid = || format!("{part}.refs: expected a JSON array of objects with name, subject and version");
+        let invalid = || {
+            format!("invalid property {part}.refs: expected a JSON array of schema references (name, subject, version)")
+        };
         let references: Vec<Value> =
             serde_json::from_str(references.as_deref().unwrap_or("[]")).map_err(|_| invalid())?;
         let reference = |one: &Value| {

@@ -55,7 +55,7 @@ pub(super) struct ConsumeArgs {
     #[arg(long, value_name = "POSITION", allow_hyphen_values = true, conflicts_with = "last", help_heading = RANGE)]
     from: Option<String>,
 
-    /// Stop before this position, or at the current end of the partition if that comes first.
+    /// Stop before this offset or time, or at the current end of the partition if that comes first.
     #[arg(long, visible_alias = "to", value_name = "POSITION", allow_hyphen_values = true, help_heading = RANGE)]
     until: Option<String>,
 
@@ -99,14 +99,14 @@ pub(super) struct ConsumeArgs {
 
     /// Print only the newest record of each key, and exit. Deleted keys and records without a key are omitted.
     ///
-    /// The range is the whole topic unless you use --from or --until. --where applies to the newest records.
+    /// The whole topic is read unless you use --from or --until. --where tests only the newest record of each key.
     #[arg(long, conflicts_with_all = ["group", "follow", "timeout"], help_heading = RANGE)]
     latest: bool,
 
     /// Deserialize Avro, Protobuf and JSON Schema keys and values, and print them as JSON.
     ///
-    /// With --json, they are nested in each object, with their schema ID and Protobuf message type. Data that cannot be
-    /// deserialized is printed as it is stored, with a warning.
+    /// With --json, each output line holds the key and value as nested JSON, plus their schema IDs and Protobuf message
+    /// types. Data that cannot be deserialized is printed as it is stored, with a warning.
     #[arg(long, short, help_heading = OUTPUT)]
     decode: bool,
 
@@ -135,7 +135,7 @@ pub(super) struct RecordOutputArgs {
     #[arg(long, help_heading = OUTPUT)]
     headers: bool,
 
-    /// Print the key. Null keys and tombstone values are printed as null.
+    /// Print the key before the value. If either is null, it is printed as "null".
     #[arg(long, short, help_heading = OUTPUT)]
     keys: bool,
 

@@ -31,7 +31,7 @@ pub(super) struct DevArgs {
     #[arg(value_name = "TOPIC[:PARTITIONS]", value_delimiter = ',')]
     topics: Vec<TopicWish>,
 
-    /// Alias for the TOPIC arguments.
+    /// A topic to create at startup, as an alternative to the TOPIC argument.
     #[arg(long, alias = "topics", value_delimiter = ',', hide = true)]
     topic: Vec<TopicWish>,
 

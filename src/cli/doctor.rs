@@ -28,8 +28,8 @@ pub(super) struct Doctor {
     /// Also test writes, using a temporary topic with a random name.
     ///
     /// The test produces and consumes records with every compression codec and with idempotence, then deletes the
-    /// topic. In a cluster, specify the broker's advertised address, so that the test can place the topic on that
-    /// broker.
+    /// topic. The broker under test must lead that topic. In a cluster, specify the broker's advertised address so that
+    /// the test can identify it.
     #[arg(long)]
     write: bool,
 
@@ -41,12 +41,12 @@ impl Doctor {
     pub(super) fn run(&self) -> ExitCode {
         let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime,
-            Err(failure) => return refuse(&format!("cannot start the runtime: {failure}"), 2),
+            Err(failure) => return refuse(&format!("cannot initialize asynchronous I/O: {failure}"), 2),
         };
         let probed = async {
             let properties = self.security.properties().map_err(|why| format!("doctor: {why}"))?;
             let address = match &self.address {
-                Some(text) => address(text).ok_or_else(|| format!("doctor {text}: expected host:port"))?,
+                Some(text) => address(text).ok_or_else(|| format!("invalid address {text}: expected host:port"))?,
                 None => properties.bootstrap(&[])?.swap_remove(0),
             };
             let target = Target { address, may_write: self.write };

@@ -145,13 +145,20 @@ impl DrainArgs {
 
     fn tell_of_dry_run(&self, leavers: &Leavers, obstacles: &[Obstacle]) -> Result<(), String> {
         if !obstacles.is_empty() {
-            return Err(format!("The drain would be stuck. Nothing was changed.{}", reasons(obstacles)));
+            return Err(format!(
+                "The drain would be stuck if you started it now. Nothing was changed.{}",
+                reasons(obstacles)
+            ));
         }
         if !leavers.voters.is_empty() {
-            self.shared.say(format!("After the drain, {} would leave the quorum", named("voter", &leavers.voters)));
+            self.shared.say(format!(
+                "Dry run: after the drain, {} would be removed from the quorum",
+                named("voter", &leavers.voters)
+            ));
         }
         if self.remove && !leavers.brokers.is_empty() {
-            self.shared.say(format!("After the drain, {} would be unregistered", named("broker", &leavers.brokers)));
+            self.shared
+                .say(format!("Dry run: after the drain, {} would be unregistered", named("broker", &leavers.brokers)));
         }
         self.shared.say("Nothing was changed");
         Ok(())
@@ -184,8 +191,8 @@ impl DrainArgs {
 fn stuck(brokers: &[i32], obstacles: &[Obstacle]) -> String {
     let (reasons, ids) = (reasons(obstacles), id_list(brokers, " "));
     format!(
-        "The drain is stuck.{reasons}\nIt stays active: replicas that can move do so now, and the rest follow once \
-         you fix the problem.\nMeanwhile, a new topic's replication factor cannot exceed the number of brokers that \
-         are not draining.\nTo cancel the drain, run `ottla drain {ids} --cancel`."
+        "The drain cannot move every replica.{reasons}\nIt stays active, and moves the blocked replicas once you fix \
+         the problem. The other replicas move now.\nMeanwhile, a new topic's replication factor cannot exceed the \
+         number of brokers that are not draining.\nTo cancel the drain, run `ottla drain {ids} --cancel`."
     )
 }

@@ -18,10 +18,11 @@ use ottla_base::error::ErrorCode;
 use ottla_client::KafkaClient;
 use ottla_tools::receipt::root_keys;
 
-const SAME_ROOT: &str = "the root key has not changed. Do not remove the old key yet. On every node, put the new key \
-    first in the key source (ottla.encryption.root.key). If the keys come from an environment variable, also restart \
-    the nodes and rerun with --restarted";
-const PRICE_OF_DELETED: &str = "All backups of deleted encrypted topics will become unreadable.";
+const SAME_ROOT: &str = "the root key in use has not changed, so the old key is still needed: do not remove it. On \
+    every node, list the new key above the old one in the source that ottla.encryption.root.key names. If the keys \
+    come from an environment variable, also restart the nodes and rerun with --restarted";
+const PRICE_OF_DELETED: &str =
+    "The records of deleted topics that were encrypted will become unreadable in all backups.";
 
 /// Show the status of encryption at rest, and rotate or retire keys.
 ///
@@ -32,14 +33,18 @@ const PRICE_OF_DELETED: &str = "All backups of deleted encrypted topics will bec
 /// receipt requires Describe on the topic.
 #[derive(Args)]
 #[command(after_help = "\
-Exit codes: 0 success, 1 rejected or not confirmed, 2 invalid command line, 3 the job is not complete yet.
+Exit codes:
+  0  success
+  1  the request was rejected, or you declined the confirmation prompt
+  2  invalid command line
+  3  the key change is not complete yet
 
 Examples:
   (umask 077; ottla encryption new-root-key > root.key)    # for ottla.encryption.root.key=file:root.key
   ottla encryption status
-  ottla encryption rotate --topic orders
-  ottla encryption retire --topic orders
-  ottla encryption rotate-root")]
+  ottla encryption rotate --topic orders                   # start using a new data key
+  ottla encryption retire --topic orders                   # re-encrypt the topic and destroy its old keys
+  ottla encryption rotate-root                             # switch to a new root key")]
 pub(super) struct EncryptionArgs {
     #[command(subcommand)]
     verb: Option<EncryptionVerb>,
@@ -68,15 +73,15 @@ enum EncryptionVerb {
         #[arg(long)]
         topic: Option<String>,
 
-        /// Destroy the keys of all deleted topics, instead of retiring one topic's keys
+        /// Destroy the encryption keys of all deleted topics. Use instead of --topic
         #[arg(long)]
         deleted: bool,
     },
     /// Re-encrypt all data keys with a new root key. Before you run this command, add the new key above the old one in
     /// every node's key source (ottla.encryption.root.key)
     RotateRoot {
-        /// Skip the check that the root key has changed. Use this flag if you already restarted the nodes with the new
-        /// key
+        /// Do not fail if the nodes report the same root key before and after this command. Use this flag if you
+        /// already restarted them with the new key
         #[arg(long)]
         restarted: bool,
     },
@@ -144,8 +149,8 @@ impl EncryptionArgs {
         let needed = needed_root_keys(&answers);
         let verdict = needed.iter().find(|it| !it.missing_on.is_empty()).map_or(Ok(ExitCode::SUCCESS), |it| {
             Err(format!(
-                "the bucket requires root key {}, which is missing on some nodes. Add the missing key to their key \
-                 source (ottla.encryption.root.key), after the current key",
+                "some nodes lack root key {}, which is needed to read tiered storage. On those nodes, list it below \
+                 the current key in the source that ottla.encryption.root.key names",
                 it.tier.fingerprint
             ))
         });
@@ -159,7 +164,7 @@ impl EncryptionArgs {
         print_line("");
         if !needed.is_empty() {
             print_table(
-                &["REQUIRED ROOT KEY", "NODES", "KEYS IN THE TIER", "RESTORE POINTS", "MISSING ON"],
+                &["REQUIRED ROOT KEY", "NODES", "DATA KEYS IN BUCKET", "RESTORE POINTS", "MISSING ON"],
                 needed.iter().map(NeededRootKey::row),
             );
             print_line("");

@@ -24,8 +24,8 @@ pub(super) const PRICE_OF_RETIRING: &str = "Retiring a topic's encryption keys r
     a new key and destroys the old keys. All records of this topic in older backups become unreadable. Create a new \
     backup afterwards.";
 
-const KEY_AS_WRITTEN: &str = "which would be treated as part of the key. Nothing was changed. Put only the key on each \
-    line. If a key really contains these characters, use --key or --hex";
+const KEY_AS_WRITTEN: &str = "which would be treated as part of the key. Nothing was changed. Each line must contain \
+    a key and nothing else. If a key really contains these characters, use --key or --hex";
 
 /// Permanently erase records by key, for example for a GDPR erasure request.
 ///
@@ -45,7 +45,7 @@ const KEY_AS_WRITTEN: &str = "which would be treated as part of the key. Nothing
 #[command(after_help = "\
 Exit codes:
   0  the job completed on every broker and in tiered storage
-  1  the request was rejected or not confirmed, or the receipt could not be saved
+  1  the request was rejected, you declined the prompt, or the receipt (the job's report) could not be saved
   2  invalid command line
   3  the job is not complete yet, and continues in the background
 
@@ -54,14 +54,14 @@ Examples:
   ottla erase --topic customers --keys-file leavers.txt --retire-keys
   ottla erase --topic events --hex --key 00000000000004d2    # a binary key
   ottla erase --list
-  ottla erase --order 7                                      # wait for job 7 and get its receipt")]
+  ottla erase --order 7                                      # wait for the job with ID 7 and print its receipt")]
 pub(super) struct EraseArgs {
     /// The topic to erase from. All partitions are searched
     #[arg(long, requires = "which")]
     topic: Option<String>,
 
-    /// A record key to erase; can be repeated. It is matched byte for byte, and also as serialized with each version of
-    /// the subject TOPIC-key
+    /// A record key to erase; can be repeated. If the subject TOPIC-key exists, the key is also serialized with each of
+    /// its schemas, and those forms are erased too
     #[arg(long = "key", value_name = "KEY", allow_hyphen_values = true)]
     keys: Vec<String>,
 
@@ -78,7 +78,7 @@ pub(super) struct EraseArgs {
     #[arg(long, requires = "topic")]
     retire_keys: bool,
 
-    /// Wait for the job with this number, and print its receipt
+    /// The ID of an existing job to wait for. Prints the job's receipt, a report of what was done
     #[arg(long, value_name = "NUMBER")]
     order: Option<u32>,
 
@@ -117,7 +117,7 @@ impl EraseArgs {
         print_error(PRICE_OF_RETIRING);
         let (count, cluster) = (counted(keys.len(), "key"), self.shared.client.cluster_name());
         confirm(
-            &format!("Erase {count} from {topic} in {cluster}, and retire the topic's encryption keys?"),
+            &format!("Erase the records of {count} from {topic} in {cluster}, and destroy its old encryption keys?"),
             self.shared.yes,
         )?;
         self.shared.give_keys(client, JobAction::EraseAndRetire, topic, given).await
@@ -139,7 +139,9 @@ impl EraseArgs {
         };
         let versions = match versions {
             Err(why) if self.registry.registry_url.is_none() => {
-                warn(&format!("keys that were serialized with a schema are not erased: {why}"));
+                warn(&format!(
+                    "cannot read the key schemas, so this job will miss keys serialized with a schema: {why}"
+                ));
                 Vec::new()
             }
             versions => versions?,
@@ -152,7 +154,7 @@ impl EraseArgs {
         }
         if misfits > 0 {
             warn(&format!(
-                "subject {topic}-key cannot serialize {}, which only plain-text keys can match",
+                "no schema of subject {topic}-key fits {}. Such keys are matched only as plain text",
                 counted(misfits, "key")
             ));
         }
@@ -161,7 +163,8 @@ impl EraseArgs {
         if forms.len() > JOB_KEYS_MAX {
             let most = grouped((JOB_KEYS_MAX * keys.len() / forms.len()) as u64);
             return Err(format!(
-                "with the schemas of subject {topic}-key, a job accepts at most {most} keys; nothing was changed. Split the file"
+                "too many keys: the limit is {most}, because each key is also serialized with every schema of subject \
+                 {topic}-key. Nothing was changed. Split the file"
             ));
         }
         Ok(forms)

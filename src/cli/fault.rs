@@ -30,7 +30,8 @@ Examples:
   ottla fault stop-node 2 --abrupt
   ottla fault clear")]
 pub(super) struct FaultArgs {
-    /// The faults URL printed by `ottla dev`. Defaults to OTTLA_FAULTS_URL, or http://127.0.0.1:9490.
+    /// The URL of the fault injection API, which `ottla dev` prints at startup. Defaults to OTTLA_FAULTS_URL, or
+    /// http://127.0.0.1:9490.
     #[arg(long, global = true)]
     url: Option<String>,
 
@@ -51,7 +52,7 @@ enum FaultVerb {
         /// The Kafka error name, such as NOT_LEADER_OR_FOLLOWER, or its numeric code.
         #[arg(allow_negative_numbers = true)]
         error: String,
-        /// Return the error only for this topic. Other requests and topics are not affected.
+        /// Inject the error only for this topic. Other topics are not affected.
         #[arg(long)]
         topic: Option<String>,
     },
@@ -99,7 +100,7 @@ enum FaultVerb {
 struct FaultyRequests {
     /// The Kafka API name, such as Produce, Fetch or OffsetCommit.
     api: String,
-    /// The number of requests to affect.
+    /// How many requests the fault applies to.
     #[arg(long, value_name = "N", default_value_t = 1, value_parser = value_parser!(u32).range(1..))]
     count: u32,
     /// Affect all requests until `ottla fault clear`.

@@ -47,11 +47,12 @@ pub(super) struct GetArgs {
     #[arg(long)]
     hex: bool,
 
-    /// Search every partition, even if the key is found in a usual one. Use this if partitions were added to the topic.
+    /// Search every partition, even if the key is found in a partition that it hashes to. Use this if partitions were
+    /// added to the topic.
     #[arg(long)]
     all_partitions: bool,
 
-    /// Use no schemas: match the key byte for byte, and print the record as it is stored.
+    /// Ignore schemas: search for the key exactly as given, and print the record without deserializing it.
     #[arg(long, conflicts_with = "registry_url")]
     raw: bool,
 
@@ -108,7 +109,9 @@ impl GetArgs {
         }
         let searched = match found.searched.len() == found.partition_count as usize {
             true => format!("searched {all}"),
-            false => format!("searched only {:?} of {all}; --all-partitions searches the others", found.searched),
+            false => {
+                format!("searched only {:?} out of {all}; use --all-partitions to search the rest", found.searched)
+            }
         };
         print_error(&format!("Found at partition {partition}, offset {offset} ({searched})."));
         Ok(ExitCode::SUCCESS)

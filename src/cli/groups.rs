@@ -214,11 +214,17 @@ impl GroupsArgs {
             return Err(format!("--topic {topic}: group {group} has no offsets for this topic"));
         }
         let (count, cluster) = (counted(names.len(), "partition"), self.client.cluster_name());
-        confirm(&format!("Delete the offsets of group {group} for {count} in {cluster}?"), *yes)?;
+        confirm(
+            &format!(
+                "Group {group} in {cluster} has committed offsets for {count} of the given topics. Delete \
+                 these offsets?"
+            ),
+            *yes,
+        )?;
         delete_offsets(client, &found, &names).await?;
         match self.json {
             true => print_json(&json!({"group": group, "deleted_offsets": topics})),
-            false => print_line(format!("Deleted the offsets of {} for {count}.", printable(group))),
+            false => print_line(format!("Group {}: deleted the committed offsets for {count}.", printable(group))),
         }
         Ok(())
     }

@@ -59,7 +59,7 @@ pub(super) fn with_clients(broker: Command) -> Command {
         "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned(),
         heading("Commands for a running cluster"),
         lines(listed(&clients).chain(other_clients)),
-        heading("Commands for a broker and its data"),
+        heading("Commands for a local broker and its data directories"),
         lines(own.into_iter()),
         heading("Broker options"),
         "{options}{after-help}".to_owned(),

@@ -35,12 +35,13 @@ const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 // A doc comment would become the help of the command.
 #[derive(Args)]
 pub(super) struct JobArgs {
-    /// Wait this long, such as 90s or 5m, for all brokers to complete the job, including brokers that are down. By
-    /// default, the command waits only for live brokers and tiered storage
+    /// How long to wait for the job, such as 90s or 5m. With this flag, the command also waits for offline brokers to
+    /// return. By default, it waits only for live brokers and tiered storage
     #[arg(long, value_name = "DURATION", value_parser = super::consume::span_or_zero, global = true)]
     timeout: Option<Duration>,
 
-    /// Write the receipt to this file as JSON [default for an erasure: erasure-TOPIC-JOB.json]
+    /// Write the job's receipt (a report of what was done) to this file as JSON. Without this flag, only `ottla erase`
+    /// writes a file, erasure-TOPIC-JOB.json
     #[arg(long, value_name = "FILE", global = true)]
     receipt: Option<PathBuf>,
 
@@ -87,11 +88,12 @@ impl JobArgs {
             _ => error.into(),
         })?;
         for SilentNode { node, why } in &given.unconfirmed {
-            warn(&format!("node {node} has not confirmed the job: {why}"));
+            warn(&format!("node {node} has not confirmed that it received the new job: {why}"));
         }
         let id = given.id;
         print_error(&format!(
-            "Job {id} started. If this command is interrupted, resume waiting with: ottla erase --order {id}"
+            "Job {id} started. If this command is interrupted, resume waiting by passing the job ID: \
+             ottla erase --order {id}"
         ));
         self.report(self.wait(client, id).await?.for_keys(count))
     }
@@ -114,8 +116,8 @@ impl JobArgs {
             let shown = file.display();
             store(&receipt, &file).map_err(|why| {
                 format!(
-                    "--receipt {shown}: {why}. The job is not affected. To save the receipt, run `ottla erase --order \
-                     {id} --receipt FILE`"
+                    "cannot save the job's receipt to {shown}: {why}. The job is not affected. To retry, \
+                     run `ottla erase --order {id} --receipt FILE`"
                 )
             })?;
             print_error(&format!("Saved the receipt to {shown}."));
@@ -136,11 +138,7 @@ impl JobArgs {
                 Ok(Some(receipt)) if self.is_over(&receipt.order) => return Ok(receipt),
                 Ok(Some(receipt)) => {
                     let (done, left) = (receipt.reached.len(), receipt.not_reached.len());
-                    line.show(
-                        env.now(),
-                        &format!("complete in {done} of {} storage locations", done + left),
-                        Vec::new(),
-                    );
+                    line.show(env.now(), &format!("{done} of {} steps finished", done + left), Vec::new());
                     known = Some(receipt);
                 }
                 Ok(None) if known.is_some() || env.now() < began + UNKNOWN_TIMEOUT => {}

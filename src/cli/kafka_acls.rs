@@ -38,7 +38,7 @@ pub(super) struct KafkaAclsArgs {
     /// Add ACLs.
     #[arg(long)]
     add: bool,
-    /// Remove ACLs. Without a principal, remove all ACLs of the resources.
+    /// Remove ACLs. If you specify no principal, all ACLs on the specified resources are removed.
     #[arg(long)]
     remove: bool,
     /// List the ACLs of the given resources, or all ACLs.
@@ -59,7 +59,8 @@ pub(super) struct KafkaAclsArgs {
     /// A delegation token, or * for all.
     #[arg(long)]
     delegation_token: Vec<String>,
-    /// A user resource. ACLs on a user control access to that user's delegation tokens and role membership.
+    /// A user as the resource of the ACL, not as its principal. Such an ACL governs access to that user's delegation
+    /// tokens and role membership.
     #[arg(long)]
     user_principal: Vec<String>,
     /// The cluster resource. A cluster name after the flag is accepted but ignored.
@@ -203,7 +204,7 @@ impl KafkaAclsArgs {
         }
         let is_literal = name_match == NameMatch::Exactly(PatternType::Literal);
         if self.cluster.is_some() && !is_literal {
-            print_error("ottla: warning: as in Kafka, --cluster applies only with --resource-pattern-type literal");
+            print_error("ottla: warning: ignoring --cluster: as in Kafka, it requires --resource-pattern-type literal");
         }
         let lists = [
             (ResourceType::Topic, &self.topic),

@@ -86,11 +86,11 @@ pub(super) struct KafkaConsumerGroupsArgs {
     /// With --describe: show members.
     #[arg(long, group = "view")]
     members: bool,
-    /// With --describe: show the group state. With --list: show each group's state, and optionally list only groups in
-    /// these states.
+    /// With --describe: show the group state. With --list: show each group's state. If you specify states, only those
+    /// groups are listed.
     #[arg(long, group = "view", value_name = "STATE,...", num_args = 0..=1, default_missing_value = "")]
     state: Option<String>,
-    /// With --list: show each group's type, and optionally list only groups of these types (classic, consumer).
+    /// With --list: show each group's type. If you specify types (classic, consumer), only those groups are listed.
     #[arg(long = "type", value_name = "TYPE,...", num_args = 0..=1, default_missing_value = "")]
     types: Option<String>,
     /// With --describe: also show epochs and assignments.
@@ -112,7 +112,7 @@ pub(super) struct KafkaConsumerGroupsArgs {
     /// Reset to a timestamp such as 2026-02-05T19:14:00.000, in UTC unless it includes a time zone.
     #[arg(long, group = "scenario", value_name = "TIME", value_parser = datetime)]
     to_datetime: Option<WallMillis>,
-    /// Reset to the offsets from this long ago, as an ISO 8601 duration such as PT2H or P1DT30M.
+    /// Reset to the current time minus this ISO 8601 duration, such as PT2H or P1DT30M.
     #[arg(long, group = "scenario", value_name = "DURATION", value_parser = duration_ms)]
     by_duration: Option<i64>,
     /// Shift the offsets forward by N, or backward if N is negative.

@@ -117,7 +117,7 @@ struct CompareArgs {
     #[arg(long, conflicts_with = "groups")]
     no_groups: bool,
 
-    /// Do not compare ACLs. Implied by --topics, --groups, --no-groups and --after-stop
+    /// Do not compare ACLs. ACLs are also skipped if you use any of --topics, --groups, --no-groups or --after-stop
     #[arg(long)]
     no_acls: bool,
 
@@ -224,7 +224,7 @@ async fn connect(
     let connected = match config {
         _ if is_address => connect_with(env, Some(cluster), config, &[]).await,
         Some(_) => Err(format!(
-            "--{side}-config requires the cluster to be given as HOST:PORT, but {cluster} is a profile or file"
+            "--{side}-config can be used only with a HOST:PORT address, not with the profile or file {cluster}"
         )),
         None => async { connect_with(env, None, None, &properties_of(cluster)?).await }.await,
     };

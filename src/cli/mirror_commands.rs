@@ -22,8 +22,9 @@ use ottla_client::KafkaClient;
 use ottla_tools::mirrors::{self, MirrorStop, MirrorTopicChoice, words};
 
 const GOES_ON: &str = "The cutover continues in the background. Rerun this command to keep waiting. To cancel the \
-    cutover, use --resume instead of --stop.";
-const NO_TOPICS: &str = "The mirror has no topics, so nothing was copied. Run --start or --failback first";
+    cutover and go back to mirroring, use --resume.";
+const NO_TOPICS: &str =
+    "The mirror has no topics, so nothing was copied. First run `ottla cluster-mirrors` with --start or --failback";
 const IS_FINAL: &str = "Mirroring of these topics ended with a cutover, which cannot be undone. To mirror a topic \
     again, first delete the topic from this cluster";
 
@@ -57,7 +58,9 @@ impl MirrorInvocation<'_> {
         let (mirror, missing) = mirrors::await_start(self.client, self.name, topics, (self.began, timeout)).await?;
         if !missing.is_empty() {
             let (count, of, lines) = (missing.len(), counted(topics.len(), "topic"), missing.join(".\n  "));
-            return Err(format!("{count} of {of} did not appear.\n  {lines}.\nThe mirror keeps retrying."));
+            return Err(format!(
+                "On this cluster, {count} of {of} did not appear.\n  {lines}.\nThe mirror keeps retrying."
+            ));
         }
         self.choice.check(topics.iter().map(String::as_str), "the source").map_err(|why| {
             format!(
@@ -86,12 +89,12 @@ impl MirrorInvocation<'_> {
         let mirror = self.find().await?;
         self.tell_of(&mirror, MirrorTrouble::Failed);
         match mirrors::recover(self.client, &mirror).await?.as_slice() {
-            [] => self.done("No partition has failed, so nothing was changed", &[]),
+            [] => self.done("Nothing to recover: the mirror has no failed partitions", &[]),
             topics => {
                 let count = counted(topics.len(), "topic");
                 self.done(
                     format!(
-                        "Resuming mirroring of {count} and accepting the data loss. Use --describe to check progress"
+                        "Mirroring will resume for {count}, accepting the data loss. Use --describe to check progress"
                     ),
                     topics,
                 )
@@ -129,7 +132,8 @@ impl MirrorInvocation<'_> {
                     "The cutover is already complete, but the source has received new records since then".into()
                 );
             }
-            let sentence = format!("Nothing is left to stop: {}", words::states(&before));
+            let sentence =
+                format!("Nothing is left to stop, because the cutover is already complete: {}", words::states(&before));
             return self.done(sentence, &[]).map(|()| ExitCode::SUCCESS);
         }
         if force {
@@ -188,7 +192,7 @@ impl MirrorInvocation<'_> {
         let (count, how) =
             (counted(stopped.len(), "topic"), if force { "by force" } else { "with all records copied" });
         let sentence = format!(
-            "{count} STOPPED {how} (took {}). Clients can now produce to this cluster",
+            "Cutover complete: {count} STOPPED {how} (took {}). Clients can now produce to this cluster",
             time_span(self.took_ms())
         );
         self.done(sentence, &Vec::from_iter(stopped))
@@ -202,7 +206,7 @@ impl MirrorInvocation<'_> {
             0 => {}
             _ if topics.is_empty() => return Err(IS_FINAL.into()),
             stopped => self.say(format!(
-                "Skipped {} whose cutover is already complete and cannot be undone",
+                "This command skipped {} that already completed the cutover. A cutover cannot be undone",
                 counted(stopped, "topic")
             )),
         }

@@ -15,8 +15,8 @@ use ottla_admin::mirrors::MirrorAction;
 use ottla_base::phrases::{counted, time_span};
 use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged, words};
 
-const GOES_ON: &str = "The topics stay read-only until you rerun --failback. To abandon the failback and make the \
-    topics writable, use --stop --force";
+const GOES_ON: &str = "The failback is unfinished, so the topics stay read-only. Rerun with --failback to continue. \
+    To abandon it and make the topics writable, force a cutover with --stop --force";
 
 impl MirrorInvocation<'_> {
     pub(super) async fn fail_back(&self, file: Option<&Path>, timeout: Duration) -> Result<(), String> {
@@ -53,8 +53,8 @@ impl MirrorInvocation<'_> {
         }
         let lacks = || {
             format!(
-                "This cluster has {} that never reached the source. Failing back removes the records at those \
-                 offsets. Rerun with --save FILE to keep a copy",
+                "This cluster has {} that never reached the source (the cluster that took over). Failing back removes \
+                 these records. Rerun with --save FILE to keep a copy",
                 counted(offsets, "offset")
             )
         };
@@ -79,7 +79,7 @@ impl MirrorInvocation<'_> {
             File::open(folder).and_then(|folder| folder.sync_all()).map(|()| count).map_err(failed)
         };
         let count = written.await.inspect_err(|_: &String| drop(std::fs::remove_file(&partial)))?;
-        self.say(format!("Saved {} (not present on the source) to {}", counted(count, "record"), path.display()));
+        self.say(format!("Saved {} found only on this cluster to {}", counted(count, "record"), path.display()));
         Ok(())
     }
 }

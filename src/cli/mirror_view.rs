@@ -66,7 +66,11 @@ pub(super) async fn describe(
             "The source received records after the cutover",
             "Stop the producers that still write to the source",
         ),
-        (MirrorTrouble::Failed, "Mirroring has failed", "The description of each failure explains how to fix it"),
+        (
+            MirrorTrouble::Failed,
+            "Mirroring has failed",
+            "For causes and fixes, run `ottla cluster-mirrors --describe --failed`",
+        ),
     ];
     let alarms = alarms.into_iter().filter_map(|(trouble, what, cure)| {
         let count = troubles.iter().filter(|found| **found == trouble).count();
@@ -88,13 +92,13 @@ async fn look(client: &KafkaClient, (name, choice): MirrorSelection<'_>) -> Resu
 fn print_mirror(mirror: &MirrorFacts, detail: MirrorDetail) {
     let MirrorFacts { name, bootstrap_servers, source_cluster_id, .. } = mirror;
     let states = match detail {
-        MirrorDetail::Failed if mirror.topics.is_empty() => "no partition has failed".into(),
+        MirrorDetail::Failed if mirror.topics.is_empty() => "mirroring has not failed for any partition".into(),
         _ => words::states(mirror),
     };
     say("", &format!("Mirror {name} of cluster {source_cluster_id} at {bootstrap_servers}: {states}"));
     say("", &format!("{}. {}", words::syncing(mirror), words::started(mirror)));
     if let Some(notice) = mirror.sync.as_ref().and_then(|sync| sync.stop_waits_for.as_ref()) {
-        say("", &format!("The cutover is waiting: {}", words::notice(notice)));
+        say("", &format!("The cutover is waiting for {}", words::notice(notice)));
     }
     if !mirror.topics.is_empty() {
         print_line("");

@@ -138,7 +138,7 @@ enum Command {
         /// The reference to print: apis, configuration or metrics.
         document: String,
     },
-    /// Print a text file as UTF-8 with LF line endings. Intended for scripts that read hand-edited files.
+    /// Helper for scripts: print a text file, such as a configuration file, as UTF-8 with LF line endings.
     #[command(hide = true)]
     Text {
         file: PathBuf,
@@ -244,7 +244,7 @@ fn warn_of_unused_flags(cli: &Cli) {
         ("--data-dir", cli.data_dir.is_some()),
     ];
     for (flag, _) in flags.into_iter().filter(|(_, is_given)| *is_given) {
-        streaming::warn(&format!("{flag} configures a broker and has no effect on this command{advice}"));
+        streaming::warn(&format!("{flag} is a broker option and has no effect on this command{advice}"));
     }
 }
 
@@ -325,7 +325,9 @@ fn print_document(document: &str) -> ExitCode {
         "apis" => ottla_api::apis_markdown(),
         "configuration" => ottla_config::configuration_markdown(),
         "metrics" => ottla_metrics::metrics_markdown(),
-        other => return refuse(&format!("docs {other}: expected apis, configuration or metrics"), 2),
+        other => {
+            return refuse(&format!("unknown document `{other}`: expected `apis`, `configuration` or `metrics`"), 2);
+        }
     };
     text.lines().for_each(print_line);
     ExitCode::SUCCESS

@@ -12,8 +12,9 @@ pub(super) type LoadConfig<'a> = &'a dyn Fn() -> Result<Config, String>;
 
 #[derive(Args)]
 pub(super) struct KeyRingArgs {
-    /// A node's encryption key file; can be repeated. Required if the file is not stored with the encrypted data, as in
-    /// a backup. You also need the root key: use --config or --override ottla.encryption.root.key=file:PATH.
+    /// A node's key ring file, which holds its data keys; can be repeated. Required for encrypted backups, which do not
+    /// include it. To unlock the key ring, provide the root key with --config or --override
+    /// ottla.encryption.root.key=file:PATH.
     #[arg(long = "key-ring", value_name = "FILE")]
     rings: Vec<PathBuf>,
 }

@@ -97,15 +97,15 @@ pub(super) struct ProduceArgs {
     #[arg(long, conflicts_with = "json")]
     exact: bool,
 
-    /// The hash that chooses a key's partition: murmur2 (Java), crc32 (librdkafka) or fnv1a (Sarama) [default: the
-    /// profile's partitioner, or murmur2]
+    /// The hash function that maps keys to partitions: murmur2 (Java), crc32 (librdkafka) or fnv1a (Sarama) [default:
+    /// the client property `partitioner`, or murmur2]
     #[arg(long, value_name = "NAME", value_parser = Partitioner::named)]
     partitioner: Option<Partitioner>,
 
     /// Serialize JSON keys and values with the latest schemas of the subjects TOPIC-key and TOPIC-value.
     ///
-    /// If one of the two subjects does not exist, that part is stored as plain text. With --json, a line from `ottla
-    /// consume --decode --json` keeps its schema ID and message type. The options below imply --encode.
+    /// A key or value that has no subject is stored as plain text. With --json, input from `ottla consume --decode
+    /// --json` is serialized with its original schema ID and message type. The options below imply --encode.
     #[arg(long, short, help_heading = SCHEMAS)]
     encode: bool,
 
@@ -191,7 +191,7 @@ impl ProduceArgs {
         let encoder = if self.encodes() { Some(self.encoder(client).await?) } else { None };
         if encoder.is_none() {
             if self.registry.registry_url.is_some() {
-                warn("--registry-url serializes nothing without --encode");
+                warn("records will not be serialized: add --encode to use the schemas at --registry-url");
             }
             let subject = KeyOrValue::Value.subject(&self.topic);
             let exists = async {

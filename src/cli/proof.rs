@@ -65,9 +65,10 @@ impl ProofRequest<'_> {
         let measure = || (done.load(Ordering::Relaxed), total.load(Ordering::Relaxed));
         with_progress("verify", measure, || run_client(in_runtime));
         match outcome {
-            Some(Ok(SearchedPlaces { disks: None, tier: None, .. })) => {
-                refuse("specify data directories, a backup, or a configuration that sets ottla.tier.url", 2)
-            }
+            Some(Ok(SearchedPlaces { disks: None, tier: None, .. })) => refuse(
+                "nothing to search: specify data directories, a backup, or a bucket (ottla.tier.url in --config)",
+                2,
+            ),
             Some(Ok(searched)) => self.print(&receipt, &searched),
             Some(Err(why)) => refuse(&why, 2),
             None => ExitCode::from(2),
@@ -115,16 +116,16 @@ impl ProofRequest<'_> {
             of_tier.as_deref().unwrap_or("not checked, because ottla.tier.url is not set")
         ));
         if searched.has_versions && self.ignore_object_versions {
-            print_line("Old versions of objects: not checked, because of --ignore-object-versions");
+            print_line("Old versions of objects: not checked in the bucket (--ignore-object-versions is set)");
         }
         findings.iter().for_each(|finding| print_line(printable(finding)));
         unchecked.iter().for_each(print_line);
         print_line(match is_proved {
             false => "NOT PROVED",
             true if proofs().all(|it| it.opened == 0) => {
-                "proved: no batch is readable, because the encryption keys were destroyed"
+                "Erasure proved: the topic's encryption keys were destroyed, so its batches cannot be read"
             }
-            true => "proved: nothing in the checked data contains an erased record",
+            true => "Erasure proved: nothing that was erased remains in the checked data",
         });
         code
     }
@@ -138,7 +139,10 @@ fn is_empty(proof: &Proof) -> bool {
 fn summary(proof: &Proof, place: &str, closed: &str) -> String {
     let (places, opened) = (counted(proof.places, place), grouped(proof.opened));
     if is_empty(proof) {
-        return format!("{places} searched; no data was found for the topic");
+        return format!("searched {places} and found no data for the topic");
     }
-    format!("{places} searched; batches read: {opened}; unreadable {closed} (key destroyed): {}", grouped(proof.closed))
+    format!(
+        "searched {places}; batches read: {opened}; {closed} whose encryption key was destroyed: {}",
+        grouped(proof.closed)
+    )
 }

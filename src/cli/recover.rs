@@ -28,7 +28,7 @@ use ottla_offline::{RecoverRequest, Rescue, RescueKind};
 #[derive(Args)]
 pub(super) struct Recover {
     /// Also remove all other brokers from the cluster. This node becomes the only replica of its partitions. Use this
-    /// flag after restoring a backup.
+    /// flag to run a restored backup as a standalone node.
     #[arg(long)]
     alone: bool,
 
@@ -62,7 +62,7 @@ impl Recover {
             return Ok(());
         }
         if !self.yes && !is_confirmed() {
-            return Err("not confirmed, so nothing was changed. Type yes, or use --yes".into());
+            return Err("not confirmed, so nothing was changed. Rerun the command and type yes, or use --yes".into());
         }
         rescue.carry_out(|step| print_error(&format!("recover: {step}"))).map(print_line)
     }

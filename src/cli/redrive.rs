@@ -42,14 +42,14 @@ pub(super) struct Redrive {
     #[arg(long, value_name = "N")]
     max_records: Option<u64>,
 
-    /// Send only records that came from this topic; can be repeated.
+    /// Send back only records that came from this topic; can be repeated.
     ///
-    /// By default, records are sent back only if everyone who can write to the dead-letter topic also has access to the
-    /// original topic. --from skips this check for the topic that you specify.
+    /// Naming a topic also marks it as trusted, which skips an ACL check against forged headers. That check requires
+    /// every writer of the dead-letter topic to be authorized for the original topic too.
     #[arg(long, value_name = "TOPIC")]
     from: Vec<String>,
 
-    /// Send only records that failed in this group or connector; can be repeated.
+    /// Send back only records that this group or connector failed to process; can be repeated.
     #[arg(long, value_name = "GROUP")]
     group: Vec<String>,
 

@@ -77,7 +77,7 @@ impl RefusalsArgs {
             }
             if found.left_out > 0 {
                 print_error(&format!(
-                    "ottla: {} not shown: a broker's list of rejected requests is full",
+                    "ottla: {} not shown: brokers keep a limited number of entries and discard the rest",
                     counted(found.left_out, "more rejection")
                 ));
             }

@@ -156,13 +156,14 @@ pub(super) fn registry_of(env: &Env, urls: &str, values: &BTreeMap<String, Strin
     let (scheme, rest) = first.split_once("://").unwrap_or_default();
     let (in_url, rest) = rest.rsplit_once('@').map_or((None, rest), |(user, rest)| (Some(user), rest));
     if !["http", "https"].contains(&&*scheme.to_lowercase()) || rest.is_empty() {
-        return Err(format!("invalid schema registry URL: expected one such as {LOCAL_REGISTRY}"));
+        return Err(format!("invalid schema registry URL: expected a URL such as {LOCAL_REGISTRY}"));
     }
     let url = format!("{scheme}://{rest}");
     let in_url = in_url.map(|text| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned());
     let user_info = match get("basic.auth.credentials.source").map(str::to_uppercase).as_deref() {
         Some("SASL_INHERIT") => {
-            let why = "basic.auth.credentials.source=SASL_INHERIT requires sasl.username and sasl.password; use basic.auth.user.info instead";
+            let why = "basic.auth.credentials.source=SASL_INHERIT requires sasl.username and sasl.password. \
+                       Either set both, or remove that property and set basic.auth.user.info";
             Some(
                 get("sasl.username")
                     .zip(get("sasl.password"))

@@ -46,13 +46,13 @@ pub(super) struct RestoreClusterArgs {
     #[arg(long, value_name = "ID", allow_hyphen_values = true)]
     cluster_id: Option<String>,
 
-    /// The restore attempt to join or start. Use this flag only if an error message asks for it, for example after an
-    /// unfinished restore. That message lists the valid numbers.
+    /// The number that identifies a restore attempt. Use this flag only if an error message asks for it, for example
+    /// after an unfinished restore. The message gives the number to use.
     #[arg(long, value_name = "NUMBER")]
     generation: Option<i64>,
 
-    /// Restore this topic as an empty topic; can be repeated. Use this flag if, for example, some of the topic's data
-    /// is missing from the bucket. The rest of its data is deleted from the bucket after the cluster starts.
+    /// Restore this topic empty, and delete all its data from the bucket after the cluster starts; can be repeated. Use
+    /// this flag if, for example, some of the topic's data is missing from the bucket.
     #[arg(long, value_name = "NAME")]
     skip_topic: Vec<String>,
 
@@ -86,7 +86,7 @@ impl RestoreClusterArgs {
         let transfer = Transfer { sources: Vec::new(), config, endpoints, supported, progress };
         let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
             Ok(runtime) => runtime,
-            Err(failure) => return refuse(&format!("cannot start the runtime: {failure}"), 1),
+            Err(failure) => return refuse(&format!("cannot initialize asynchronous I/O: {failure}"), 1),
         };
         let env = runtime.block_on(async { Env::real() });
         let outcome = self.restore(&runtime, &env, &transfer);

@@ -252,7 +252,7 @@ fn reference(text: &str) -> Result<DraftReference, &'static str> {
     let (rest, version) = with_version.unwrap_or((text, None));
     let (name, subject) = rest.rsplit_once('=').unwrap_or((rest, rest));
     if name.is_empty() || subject.is_empty() {
-        return Err("expected a name and a subject, as in shop.Address=address@2");
+        return Err("expected NAME=SUBJECT[@VERSION], such as shop.Address=address@2");
     }
     Ok(DraftReference { name: name.to_owned(), subject: subject.to_owned(), version })
 }

@@ -31,7 +31,7 @@ pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, signals: &Signal
     env.join_threads(CLOSE_TIMEOUT);
     let ended = ended.inspect_err(|reason| {
         if after == AfterStop::Restart {
-            tracing::warn!(reason, "restarting to rebuild a damaged index");
+            tracing::warn!(reason, "the broker is restarting to rebuild a damaged index (RocksDB)");
         }
     });
     flush_log();

@@ -20,7 +20,10 @@ use ottla_client::{ClientError, Destination};
 /// Requires Alter on the cluster and Delete on the topic.
 #[derive(Args)]
 #[command(after_help = "\
-Exit codes: 0 the leader has no damaged records left, 1 the request failed or was rejected, 2 invalid command line.
+Exit codes:
+  0  the leader has no damaged records left
+  1  the request failed or was rejected
+  2  invalid command line
 
 Examples:
   ottla skip-damaged --topic orders --partition 3
@@ -34,7 +37,7 @@ pub(super) struct SkipDamagedArgs {
     #[arg(long, value_parser = clap::value_parser!(PartitionIndex).range(0..))]
     partition: PartitionIndex,
 
-    /// Skip the records even if an unavailable replica may still have an intact copy
+    /// Discard the damaged records even if an offline replica might have an intact copy to repair them from
     #[arg(long)]
     force: bool,
 

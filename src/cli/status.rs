@@ -199,7 +199,7 @@ fn print_quorum(quorum: &QuorumFacts) {
             true => "voter",
             false => "observer",
         };
-        let heard = member.heard_ms.map_or("not since the last election".into(), |ms| time_span(ms) + " ago");
+        let heard = member.heard_ms.map_or("no contact since the last election".into(), |ms| time_span(ms) + " ago");
         vec![member.node.to_string(), role.into(), or_dash(member.behind.map(grouped)), heard]
     });
     print_line("");

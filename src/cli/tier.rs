@@ -65,16 +65,20 @@ impl TierArgs {
             let mut progress = client.ask(node, &RebuildTier { starts: true }).await?;
             let mut line = ProgressLine::new("tier rebuild", env.now());
             while progress.is_running {
-                line.show(env.now(), "reading the bucket; run `ottla status` to check for errors", Vec::new());
+                line.show(
+                    env.now(),
+                    "reading the bucket (if this stalls, `ottla status` shows any errors)",
+                    Vec::new(),
+                );
                 env.sleep(POLL_PAUSE).await;
                 progress = client.ask(node, &RebuildTier { starts: false }).await?;
             }
             if progress.missing_ranges > 0 {
                 let ranges = counted(progress.missing_ranges, "range");
                 return Err(format!(
-                    "the manifest was rebuilt, but the bucket is missing {ranges} of offsets. The broker that \
-                     maintains tiered storage logs the details.\nRestore the missing objects. Alternatively, delete \
-                     all records up to and including the last missing offset"
+                    "the manifest was rebuilt, but the bucket is missing the records of {ranges} of offsets. Search \
+                     the broker logs for details.\nRestore the missing objects. Alternatively, delete all records up \
+                     to and including the last missing offset"
                 ));
             }
             print_line("The manifest was rebuilt. No offsets are missing.");

@@ -42,9 +42,9 @@ fn print_bucket(bucket: &BucketFacts) {
     let (bytes, dead) = (byte_size(bucket.bytes), byte_size(bucket.dead_bytes));
     let restore_point = match bucket.restore_point_age_ms {
         Some(ms) => format!("the restore point is {} old", time_span(ms)),
-        None => "no restore point is known yet".into(),
+        None => "no restore point has been reported yet".into(),
     };
-    print_line(format_args!("\nTier {place}: {bytes} in {objects}, of which {dead} is reclaimable; {restore_point}"));
+    print_line(format_args!("\nTier {place} holds {bytes} in {objects} ({dead} can be reclaimed); {restore_point}"));
 }
 
 fn print_topics(tier: &TierOverview, with_internal: bool) {

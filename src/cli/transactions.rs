@@ -26,7 +26,7 @@ pub(super) struct TransactionsArgs {
     #[command(subcommand)]
     action: Option<TransactionsAction>,
 
-    /// List only transactions in this topic; can be repeated
+    /// List only transactions that write to this topic; can be repeated
     #[arg(long, global = true)]
     topic: Vec<String>,
 
@@ -137,7 +137,9 @@ fn print_transactions(found: &OpenTransactions) {
         ));
     }
     if found.groups_incomplete {
-        print_error("ottla: warning: not all groups were checked, so other consumer groups may also be blocked");
+        print_error(
+            "ottla: warning: some consumer groups were not checked, so the list of blocked groups may be incomplete",
+        );
     }
 }
 

@@ -93,7 +93,7 @@ async fn finalize(client: &KafkaClient, status: &mut UpgradeStatus, is_dry_run: 
         _ => error.into(),
     })?;
     if is_dry_run {
-        return Ok(format!("{OTTLA_VERSION} {level} can be finalized. Nothing was changed."));
+        return Ok(format!("Dry run succeeded: {OTTLA_VERSION} {level} can be finalized. Nothing was changed."));
     }
     status.finalized_level = level;
     status.finalized = true;

@@ -33,11 +33,12 @@ pub(super) struct Verify {
     /// up tiered storage, every object in the bucket is searched too. The search also covers other topics that had the
     /// same name.
     ///
-    /// Exits with code 1 if an erased record is readable, or with code 2 if none of the topic's data was found.
+    /// Exits with code 1 if an erased record is still readable, or with code 2 if none of the topic's data was found.
     #[arg(long, value_name = "FILE", conflicts_with = "without_keys")]
     receipt: Option<PathBuf>,
 
-    /// With --receipt: do not fail if the bucket has versioning enabled. Only current object versions are checked.
+    /// When verifying an erasure, do not fail because the bucket has versioning enabled. Old object versions are not
+    /// checked, and may still contain erased records.
     #[arg(long, requires = "receipt")]
     ignore_object_versions: bool,
 
@@ -48,7 +49,7 @@ pub(super) struct Verify {
     #[command(flatten)]
     rings: KeyRingArgs,
 
-    /// Verify only the checksums of encrypted data, without decrypting it.
+    /// Do not decrypt encrypted data; just verify its checksums.
     #[arg(long, conflicts_with = "rings")]
     without_keys: bool,
 }

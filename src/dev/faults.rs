@@ -97,9 +97,13 @@ impl RequestFaultSpec {
             }
             ("delay", None, Some(ms), None) => Ok(FaultEffect::Delay(Duration::from_millis(ms.into()))),
             ("drop", None, None, None) => Ok(FaultEffect::Drop),
-            ("error", ..) => Err("an error fault requires `error` and does not accept `ms`".into()),
-            ("delay", ..) => Err("a delay fault requires `ms` and does not accept `error` or `topic`".into()),
-            _ => Err("a drop fault does not accept `error`, `ms` or `topic`".into()),
+            ("error", ..) => {
+                Err("the `error` action requires the field `error` and does not accept the field `ms`".into())
+            }
+            ("delay", ..) => {
+                Err("the `delay` action requires the field `ms` and does not accept `error` or `topic`".into())
+            }
+            _ => Err("the `drop` action does not accept the fields `error`, `ms` or `topic`".into()),
         }
     }
 }

@@ -33,7 +33,8 @@ async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebRespo
     if !is_of_local_program(&request) {
         return refusal(
             403,
-            "fault requests must be addressed to 127.0.0.1 or localhost. Requests from web pages are rejected",
+            "the fault injection API requires a Host header of 127.0.0.1 or localhost, and rejects \
+             requests from web pages",
         );
     }
     request.body.limit(BODY_BYTES_MAX);
@@ -58,7 +59,11 @@ async fn answer(cluster: Arc<DevCluster>, mut request: PlainRequest) -> WebRespo
 async fn carry_out(cluster: &DevCluster, action: &str, body: &[u8]) -> Result<Option<Value>, FaultRejection> {
     if matches!(action, "error" | "delay" | "drop") {
         let added = cluster.faults().add(parse::<RequestFaultSpec>(body)?.fault(action, cluster)?);
-        let full = || FaultRejection::Invalid(format!("{REQUEST_FAULTS_MAX} faults are pending: clear them first"));
+        let full = || {
+            FaultRejection::Invalid(format!(
+                "the limit of {REQUEST_FAULTS_MAX} injected faults is reached: clear them first"
+            ))
+        };
         return Ok(Some(json!(ShownFault::from(added.ok_or_else(full)?))));
     }
     let node = |id: Option<i32>| id.map(|id| cluster.node(id)).transpose();

@@ -162,8 +162,8 @@ async fn alter_quotas(client: &KafkaClient, entity: &ConfigEntity, changes: &[Co
 }
 
 fn credential_change(user: &str, ConfigChange { name, value }: &ConfigChange) -> Result<UserChange, String> {
-    let mechanism =
-        scram_mechanism(name).ok_or_else(|| format!("{name} cannot be changed together with a password"))?;
+    let mechanism = scram_mechanism(name)
+        .ok_or_else(|| format!("cannot change {name} and SCRAM credentials in the same command"))?;
     let user = user.to_owned();
     let Some(value) = value else { return Ok(UserChange::Delete { user, mechanism }) };
     let wrong = || format!("{name}: expected [password=SECRET] or [iterations=N,password=SECRET]");

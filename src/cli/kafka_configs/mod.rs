@@ -244,9 +244,9 @@ impl Args for ConfigEntityNames {
     fn augment_args(command: Command) -> Command {
         let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::Append);
         let default = flag("entity-default").num_args(0).default_missing_value("");
-        command
-            .arg(flag("entity-name").value_name("NAME").help("The entity name"))
-            .arg(default.help("Use the default entity for brokers, users, clients or ips, instead of a name"))
+        command.arg(flag("entity-name").value_name("NAME").help("The entity name")).arg(
+            default.help("Select the defaults for all brokers, users, clients or IP addresses. Replaces --entity-name"),
+        )
     }
 
     fn augment_args_for_update(command: Command) -> Command {

@@ -194,7 +194,7 @@ impl Decodable for StreamsGroupAnswer {
 // `Request` demands both directions of both messages.
 impl Decodable for StreamsGroupQuestion {
     fn decode<B: ByteBuf>(_: &mut B, _: i16) -> anyhow::Result<StreamsGroupQuestion> {
-        Err(anyhow!("a client cannot decode requests"))
+        Err(anyhow!("internal error: request decoding is not implemented in the client"))
     }
 }
 
@@ -204,7 +204,7 @@ impl Encodable for StreamsGroupAnswer {
     }
 
     fn compute_size(&self, _: i16) -> anyhow::Result<usize> {
-        Err(anyhow!("a client cannot encode responses"))
+        Err(anyhow!("internal error: response encoding is not implemented in the client"))
     }
 }
 

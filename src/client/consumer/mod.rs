@@ -181,7 +181,7 @@ impl GroupConsumer {
         let offsets = offsets.unwrap_or_else(|| commits::positions(core, PartitionCursor::handed_out));
         // The coordinator checks only the generation, so it would let this rewind the partition's new owner.
         if let Some(name) = core.state.lock().revoked.iter().find(|name| is_listed && offsets.contains_key(name)) {
-            let why = format!("this consumer lost {name} in a rebalance after its last read");
+            let why = format!("cannot commit offsets for {name}: a rebalance revoked the partition from this consumer");
             return Err(ClientError::Unavailable { code: ErrorCode::IllegalGeneration, why });
         }
         core.commit(&core.for_group, &offsets).await

@@ -92,7 +92,7 @@ impl KafkaClient {
             read += usize::from(is_read);
         }
         if read < planned {
-            let why = format!("reading timed out for {} of the sample's {}", planned - read, counted(planned, "part"));
+            let why = format!("{} of {} timed out", planned - read, counted(planned, "read"));
             found.incomplete.get_or_insert(why);
         }
         Ok(found.with_keys(counts))
@@ -222,8 +222,10 @@ impl fmt::Display for HotKeys {
             _ if self.offsets.values().all(|count| *count == 0) => f.write_str("The topic has no records"),
             _ if self.sampled == 0 => f.write_str("The sample has no records"),
             // The hot key may be in a part that was not read.
-            _ if self.incomplete.is_some() => f.write_str("No hot key found, but the sample is incomplete"),
-            Some(skew) => write!(f, "{skew}, but no single key is the cause"),
+            _ if self.incomplete.is_some() => {
+                f.write_str("No hot key found, but part of the topic could not be sampled")
+            }
+            Some(skew) => write!(f, "{skew}, but no hot key was found"),
             None if self.keys.is_empty() => f.write_str("The records have no keys"),
             None => f.write_str("No hot key found"),
         }
@@ -269,6 +271,6 @@ mod tests {
         assert_eq!(sample(&[(Some(b"a"), 1)]).to_string(), "No hot key found");
         assert_eq!(sample(&[(None, 9)]).to_string(), "The records have no keys");
         let partial = HotKeys { incomplete: Some("too slow".into()), ..sample(&[(Some(b"a"), 1)]) };
-        assert_eq!(partial.to_string(), "No hot key found, but the sample is incomplete");
+        assert_eq!(partial.to_string(), "No hot key found, but part of the topic could not be sampled");
     }
 }

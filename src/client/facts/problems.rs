@@ -214,7 +214,7 @@ impl ProblemFinder<'_> {
             (
                 |node| node.standing == NodeStanding::Stopping,
                 ["is stopping", "are stopping"],
-                "Do not stop other nodes",
+                "Do not stop any more nodes until these replicas are back in sync",
             ),
             (
                 |node| node.standing == NodeStanding::Silent,
@@ -243,7 +243,10 @@ impl ProblemFinder<'_> {
                 return (format!("{} {}", named(nodes), verbs[usize::from(nodes.len() > 1)]), advice);
             }
         }
-        ("no replica is known to have every record".into(), "Start the broker that was the last leader")
+        (
+            "no replica is known to have every record".into(),
+            "Start the broker that most recently led the affected partitions",
+        )
     }
 
     fn disks(&self) -> impl Iterator<Item = ClusterProblem> {
@@ -270,7 +273,7 @@ impl ProblemFinder<'_> {
                     "is down: the controller has fenced it".into(),
                     "Start the node. If it is permanently lost, reassign its replicas and unregister it",
                 ),
-                NodeStanding::Stopping => ("is stopping".into(), "Do not stop other nodes"),
+                NodeStanding::Stopping => ("is stopping".into(), "Do not stop another node until this one is back"),
                 NodeStanding::NotReady => ("is not ready".into(), look),
                 NodeStanding::Silent if led > 0 => {
                     grade = ClusterGrade::Impaired;
@@ -279,8 +282,8 @@ impl ProblemFinder<'_> {
                 NodeStanding::Silent if node.broker.is_some() => ("is not responding".into(), look),
                 _ if node.is_silent_voter => (
                     "is not responding, so the quorum can tolerate one fewer failure".into(),
-                    "Start the node or, if the quorum is dynamic, remove it as a voter. Do not stop another voter in \
-                     the meantime",
+                    "Start the node. With a dynamic quorum, you can instead remove it from the voters. Until then, do \
+                     not stop another voter",
                 ),
                 _ => return None,
             };

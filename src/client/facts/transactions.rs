@@ -98,7 +98,7 @@ impl KafkaClient {
             self.write_abort_marker(write).await.map_err(|error| match done {
                 0 => error,
                 _ => error.about(format_args!(
-                    "the transaction was aborted in {}, but the abort failed in {}",
+                    "the abort succeeded in {}, then failed in partition {}",
                     counted(done, "partition"),
                     place(write)
                 )),
@@ -255,7 +255,7 @@ impl OpenTransactions {
             TransactionStanding::Hanging => Ok(first),
             TransactionStanding::Coordinated => Err(format!("{} is not hanging. {}", first.name(), first.advice())),
             TransactionStanding::Unknown => {
-                Err(format!("{} could not be confirmed as hanging. {}", first.name(), first.advice()))
+                Err(format!("{} may be hanging, but the check was inconclusive. {}", first.name(), first.advice()))
             }
         }
     }
@@ -268,7 +268,7 @@ impl fmt::Display for OpenTransactions {
             Some(first) if first.holds_back() => first.fmt(f),
             Some(_) => {
                 let (open, limit) = (counted(self.transactions.len(), "open transaction"), LONG_TRANSACTION_MS);
-                write!(f, "No consumers are blocked: {open}, none older than {}", time_span(limit))
+                write!(f, "No consumers are blocked. Found {open}; no transaction is older than {}", time_span(limit))
             }
             None if self.silent.is_empty() => f.write_str("No open transactions"),
             None => f.write_str("No open transactions on the nodes that responded"),
@@ -302,7 +302,7 @@ impl UnendedTransaction {
         let restart = "To abort the transaction now, start a producer with the same transactional.id";
         match (self.standing, self.timeout_ms) {
             (TransactionStanding::Hanging, _) => {
-                "No coordinator tracks the transaction, so it stays open until you abort it".into()
+                "The transaction is unknown to every coordinator, so it stays open until you abort it".into()
             }
             (TransactionStanding::Unknown, _) => {
                 "One of the brokers did not respond, and it may be the transaction's coordinator".into()
@@ -312,7 +312,9 @@ impl UnendedTransaction {
                  leaders are available"
                     .into()
             }
-            (_, None) => format!("The transaction has no timeout: only its producer can end it. {restart}"),
+            (_, None) => format!(
+                "The transaction uses two-phase commit, so it never times out. Only its producer can end it. {restart}"
+            ),
             (_, Some(timeout_ms)) => {
                 let left = time_span(timeout_ms.saturating_sub(self.age_ms).max(1000));
                 format!("Unless its producer ends it, the coordinator will abort it in about {left}. {restart}")
