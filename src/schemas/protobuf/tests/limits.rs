@@ -115,6 +115,6 @@ proptest! {
             bytes
         };
         check_usable(&String::from_utf8(changed(SAMPLE.into())).unwrap(), &record);
-        check_usable(&STANDARD.encode(changed(STANDARD.decode_as(crate::JsonStyle::Exact, serialized(&parse(SAMPLE))).unwrap())), &record);
+        check_usable(&STANDARD.encode(changed(STANDARD.decode(serialized(&parse(SAMPLE))).unwrap())), &record);
     }
 }

@@ -72,7 +72,7 @@ fn every_type_makes_the_round_trip_with_the_librarys_bytes() {
         assert_eq!(decode(&codec(&text), &bytes, &[]).unwrap(), json);
         let mut pool = DescriptorPool::global();
         pool.decode_file_descriptor_proto(
-            &STANDARD.decode_as(crate::JsonStyle::Exact, serialized(&parse(&text))).unwrap()[..],
+            &STANDARD.decode(serialized(&parse(&text))).unwrap()[..],
         )
         .unwrap();
         let reader = &mut serde_json::Deserializer::from_str(&json);
