@@ -82,7 +82,7 @@ metrics! {
     FETCHER_FAILED Gauge "kafka_server_replicafetchermanager_failedpartitionscount" []
         "Follower replicas whose last fetch failed.";
     FETCHER_LAG Gauge "kafka_server_fetcherlagmetrics_consumerlag" ["topic" "partition"]
-        "Lag of a follower replica behind its leader, in committed records.";
+        "Committed records that a follower replica has not fetched yet. 0 while the follower is in sync.";
     OFFLINE_REPLICAS Gauge "kafka_server_replicamanager_offlinereplicacount" []
         "Replicas on this broker whose data directory has failed.";
     PRODUCER_IDS Gauge "kafka_server_replicamanager_produceridcount" []

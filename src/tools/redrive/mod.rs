@@ -317,8 +317,8 @@ impl RedriveRun<'_> {
         let plan = self.plan;
         let to = plan.to.as_ref().unwrap_or(&origin.topic);
         if to.is_empty() {
-            let remedy = if plan.is_from_console { "choose" } else { "use the --to option to specify" };
-            return Ok(Some(Err(format!("the headers do not identify the original topic; {remedy} a destination"))));
+            let remedy = if plan.is_from_console { "choose a destination" } else { "set a destination with --to" };
+            return Ok(Some(Err(format!("the headers do not identify the original topic; {remedy}"))));
         }
         let count @ 1.. = self.partition_count(to).await? else {
             return Ok(Some(Err(format!("topic {to} does not exist"))));

@@ -47,8 +47,7 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
     let body = html! {
         (verdict(&plan, &report))
         @if unread > 0 {
-            (banner(Tone::Warn, &format!("The dry run timed out with {} of the dead-letter topic \
-                unread", counted(unread, "offset")), html! {
+            (banner(Tone::Warn, &format!("The dry run timed out before it read the last {}", counted(unread, "offset")), html! {
                 p { "After this redrive completes, run another one to send the remaining records." }
             }))
         }

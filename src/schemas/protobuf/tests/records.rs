@@ -71,10 +71,7 @@ fn every_type_makes_the_round_trip_with_the_librarys_bytes() {
         let bytes = encode(&codec(&text), &json).unwrap();
         assert_eq!(decode(&codec(&text), &bytes, &[]).unwrap(), json);
         let mut pool = DescriptorPool::global();
-        pool.decode_file_descriptor_proto(
-            &STANDARD.decode(serialized(&parse(&text))).unwrap()[..],
-        )
-        .unwrap();
+        pool.decode_file_descriptor_proto(&STANDARD.decode(serialized(&parse(&text))).unwrap()[..]).unwrap();
         let reader = &mut serde_json::Deserializer::from_str(&json);
         let expected = DynamicMessage::deserialize(pool.get_message_by_name("M").unwrap(), reader).unwrap();
         assert_eq!(bytes, expected.encode_to_vec(), "{kind}");
