@@ -1,7 +1,8 @@
 //! How a command is told where a schema registry is and how to log in.
 //!
 //! Invariants: a flag wins over the client properties. Credentials in those go only to the registry that they name, or
-//! that belongs to their cluster. An option about TLS is refused with an address that has none. No error shows a secret.
+//! that belongs to their cluster. An option about TLS is refused with an address that has none. No error shows a
+//! secret.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;

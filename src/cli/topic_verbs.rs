@@ -108,7 +108,8 @@ async fn list(client: &KafkaClient, with_internal: bool, json: bool) -> Result<(
         print_json(&topics.collect::<Vec<_>>());
     } else if topics.is_empty() {
         print_error(
-            "No topics found. With ACLs, you see only the topics that you may describe. To create one: ottla topics create NAME",
+            "No topics found. With ACLs, you see only the topics that you may describe. To create one: \
+             ottla topics create NAME",
         );
     } else {
         let rows = topics.iter().map(|topic| {

@@ -179,24 +179,28 @@ def test_records_with_schemas() -> None:
 def test_amounts_are_typed_shown_and_searched_as_numbers() -> None:
     """The form starts from an example. A pointer finds a nullable field with and without the name of its branch."""
     create(1, "amounts")
-    registry = SchemaRegistryClient({"url": site().url("registry"), "basic.auth.user.info": f"admin:{password('admin')}"})
+    login = f"admin:{password('admin')}"
+    registry = SchemaRegistryClient({"url": site().url("registry"), "basic.auth.user.info": login})
     schema = json.dumps({"type": "record", "name": "Amount", "fields": [
         {"name": "amount", "type": {"type": "bytes", "logicalType": "decimal", "precision": 18, "scale": 2}},
         {"name": "email", "type": ["null", "string"], "default": None}]})
     context = SerializationContext("amounts", MessageField.VALUE)
-    write("amounts", [{"value": AvroSerializer(registry, schema)({"amount": Decimal("339.06"), "email": None}, context)}])
+    stored = AvroSerializer(registry, schema)({"amount": Decimal("339.06"), "email": None}, context)
+    write("amounts", [{"value": stored}])
     with Tab() as tab:
         tab.go("topics/amounts/records/new")
         assert json.loads(tab.page.get_by_label("Value", exact=True).input_value()) == {"amount": 0, "email": ""}
         tab.fill({"Value": '{"amount": "12.50", "email": "a@b.c"}'})
         tab.press("Produce")
         tab.shows('"amount": 12.50')
-        for pointer, operator, text, found in (("/amount", "gt", "100", "339.06"), ("/email", "equals", "a@b.c", "12.50"),
+        for pointer, operator, text, found in (("/amount", "gt", "100", "339.06"),
+                                               ("/email", "equals", "a@b.c", "12.50"),
                                                ("/email/string", "equals", "a@b.c", "12.50")):
             tab.go("topics/amounts/records")
             _show(tab, {"Search": text, "Search in": "json", "Name": pointer, "Operator": operator})
             assert [json.loads(it, parse_float=str)["amount"] for it in values(tab)] == [found]
-    assert AvroDeserializer(registry)(read("amounts")[1].value(), None) == {"amount": Decimal("12.50"), "email": "a@b.c"}
+    typed = AvroDeserializer(registry)(read("amounts")[1].value(), None)
+    assert typed == {"amount": Decimal("12.50"), "email": "a@b.c"}
 
 
 def test_an_unedited_copy_is_exact() -> None:

@@ -65,7 +65,8 @@ def test_unions_name_a_branch_only_if_several_fit(shop: Shop) -> None:
     shop.ottla("produce", "unions", "-e", given='{"n":"a"}\n{"n":{"int":1}}\n{"n":5000000000}\n{"n":{"string":"b"}}\n')
     assert shop.ottla("consume", "unions", "--until", "end", "-d").lines == [
         {"n": "a"}, {"n": {"int": 1}}, {"n": {"long": 5_000_000_000}}, {"n": "b"}]
-    assert "at /n: 1 fits several types (int, long)" in shop.ottla("produce", "unions", "-e", given='{"n":1}', code=1).err
+    said = shop.ottla("produce", "unions", "-e", given='{"n":1}', code=1).err
+    assert "at /n: 1 fits several types (int, long)" in said
 
 
 def test_protobuf_message_types(shop: Shop) -> None:
@@ -102,14 +103,16 @@ def test_a_decoded_copy_has_the_same_bytes(shop: Shop) -> None:
     _, cancelled = order_events()
     first, second = payments(2)
     framed = shop.avro(PAYMENT)(first, of_value("mixed"))
-    bare = shop.avro(PAYMENT, **{"schema.id.serializer": header_schema_id_serializer})(second, of_value("mixed", headers))
+    in_header = shop.avro(PAYMENT, **{"schema.id.serializer": header_schema_id_serializer})
+    bare = in_header(second, of_value("mixed", headers))
     event = ProtobufSerializer(cancelled, shop.registry)(cancelled(order_id=1), of_value("mixed-events"))
     values = [framed, event, framed[:-3], b"\0\0\x10\0\0unknown", None]
     shop.write("mixed", [*({"key": f"k{at}", "value": it} for at, it in enumerate(values)),
                          {"value": bare, "headers": headers}])
     printed = shop.ottla("consume", "mixed", "--until", "end", "--decode", "--json")
     assert sum("value_error" in line for line in printed.lines) == printed.err.count("cannot deserialize") == 2
-    assert "add --encode" in shop.ottla("produce", "refused", "--json", "--ignore-partitions", given=printed.out, code=1).err
+    said = shop.ottla("produce", "refused", "--json", "--ignore-partitions", given=printed.out, code=1).err
+    assert "add --encode" in said
     shop.ottla("produce", "mixed-copy", "--json", "--encode", given=printed.out)
     original, copy = ([(it.partition(), it.key(), it.value(), it.headers()) for it in shop.stored(topic)]
                       for topic in ("mixed", "mixed-copy"))
@@ -133,7 +136,8 @@ def test_confluent_console_tools(shop: Shop, tool: str, schema: str, line: str) 
               f"schema.registry.url={shop.site.url('registry')}"]
     keys = ["--property", "parse.key=true", "--property", "key.separator=|", "--property",
             "key.serializer=org.apache.kafka.common.serialization.StringSerializer"]
-    shop.ottla(f"kafka-{tool}-console-producer", *common, *keys, "--property", f"value.schema={schema}", given=f"k|{line}")
+    shop.ottla(f"kafka-{tool}-console-producer", *common, *keys, "--property", f"value.schema={schema}",
+               given=f"k|{line}")
     schema_id = shop.site.registry().get(f"/subjects/{tool}-value/versions/1").ok()["id"]
     read = [f"kafka-{tool}-console-consumer", *common, "--from-beginning", "--max-messages", 1]
     assert shop.ottla(*read, "--property", "print.schema.ids=true").out == f"{line}\t{schema_id}\n"

@@ -13,9 +13,11 @@ from harness.web import Site, password
 
 def test_warnings(shop: Shop) -> None:
     assert "did not exist and was created" in shop.ottla("produce", "typo", given="a").err
-    assert shop.ottla("produce", "typo", "--json", given='{"key":"k","value":{"a":1}}').err == "Stored 1 record in typo.\n"
+    said = shop.ottla("produce", "typo", "--json", given='{"key":"k","value":{"a":1}}').err
+    assert said == "Stored 1 record in typo.\n"
     assert "pretty-printed" in shop.ottla("produce", "typo", given=json.dumps([{"id": 1}], indent=2)).err
-    assert "looks like seconds" in shop.ottla("produce", "typo", "--json", given='{"value":1,"timestamp":1770318840}').err
+    said = shop.ottla("produce", "typo", "--json", given='{"value":1,"timestamp":1770318840}').err
+    assert "looks like seconds" in said
     shop.register("typo-value", PAYMENT)
     assert "Use --encode" in shop.ottla("produce", "typo", given='{"amount":1}').err
     assert "no effect" in shop.ottla("schemas", "list", "--url", shop.site.url("registry"), "--config", "other").err
@@ -27,8 +29,10 @@ def test_tombstones_follow_the_partitioner(shop: Shop, theirs: str, ours: str) -
     for topic in (ours, f"{ours}-missed"):
         shop.create(topic, 6)
         shop.write(topic, [{"key": key, "value": "v"} for key in keys], theirs)
-    assert f"add --partitioner {ours}" in shop.ottla("produce", f"{ours}-missed", "--tombstones", given="\n".join(keys)).err
-    assert "warning" not in shop.ottla("produce", ours, "--tombstones", "--partitioner", ours, given="\n".join(keys)).err
+    said = shop.ottla("produce", f"{ours}-missed", "--tombstones", given="\n".join(keys)).err
+    assert f"add --partitioner {ours}" in said
+    said = shop.ottla("produce", ours, "--tombstones", "--partitioner", ours, given="\n".join(keys)).err
+    assert "warning" not in said
     assert len({(message.key(), message.partition()) for message in shop.stored(ours)}) == 100
 
 
@@ -65,7 +69,8 @@ def test_a_librdkafka_profile_selects_brokers_and_registry(work: Path) -> None:
             (work / f"{kind}.avsc").write_text(record("Order", {"name": "id", "type": kind}))
         shop.ottla("schemas", "register", "orders-value", "int.avsc", profile=profile)
         assert site.registry().get("/subjects").ok() == ["orders-value"]
-        assert "TYPE_MISMATCH" in shop.ottla("schemas", "check", "orders-value", "string.avsc", profile=profile, code=1).out
+        said = shop.ottla("schemas", "check", "orders-value", "string.avsc", profile=profile, code=1).out
+        assert "TYPE_MISMATCH" in said
         shop.ottla("produce", "orders", "--encode", given='{"id":7}', profile=profile)
         profile.write_text("\n".join(lines[:-1]))
         assert shop.ottla("consume", "orders", "--until", "end", "--decode", profile=profile).lines == [{"id": 7}]

@@ -106,9 +106,10 @@ impl<'a> FormField<'a> {
 
     /// Read it with [`Visit::flag`].
     pub(crate) fn checkbox(self) -> Markup {
+        let is_preset = self.visit.form.is_none() && self.initial == "true";
         html! {
             label.check {
-                input type="checkbox" name=(self.name) value="true" checked[self.visit.flag(self.name) || self.visit.form.is_none() && self.initial == "true"]
+                input type="checkbox" name=(self.name) value="true" checked[self.visit.flag(self.name) || is_preset]
                     required[self.is_required];
                 span { (self.label) @if !self.hint.is_empty() { " " small { (self.hint) } } }
             }

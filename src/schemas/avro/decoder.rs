@@ -1,5 +1,5 @@
-//! From Avro's binary encoding to readable JSON, or to its JSON encoding as Java's `JsonEncoder` writes it. Bytes behind
-//! the value are ignored.
+//! From Avro's binary encoding to readable JSON, or to its JSON encoding as Java's `JsonEncoder` writes it. Bytes
+//! behind the value are ignored.
 //!
 //! Invariants: the text is no deeper than [`Json::DEPTH_MAX`], and its size is bounded by that of the payload, although
 //! nulls and empty records take no bytes. Nothing is allocated for a count or a length that the payload only claims.

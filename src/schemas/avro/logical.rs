@@ -79,7 +79,8 @@ impl AvroTemporal {
         Some(text)
     }
 
-    /// The reverse of [`AvroTemporal::text`]. Rejects a missing or superfluous time zone, and digits that would be lost.
+    /// The reverse of [`AvroTemporal::text`]. Rejects a missing or superfluous time zone, and digits that would be
+    /// lost.
     pub fn number(self, text: &str) -> Option<i64> {
         // The library's parser is only for short texts in ASCII.
         let text = Some(text).filter(|text| text.is_ascii() && text.len() <= 40)?;

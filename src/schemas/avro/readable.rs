@@ -71,7 +71,8 @@ impl AvroEncoder<'_> {
         })
     }
 
-    /// `{"branch": value}` selects a branch. Any other value must fit exactly one, except that a default takes the first.
+    /// `{"branch": value}` selects a branch. Any other value must fit exactly one, except that a default takes the
+    /// first.
     pub(super) fn plain_union(&mut self, branches: &[AvroId], value: &Json) -> Result<(), SchemaError> {
         let (types, start) = (self.types, self.out.len());
         let mut failure = None;

@@ -167,7 +167,7 @@ impl RolePreset {
             let (patterns, word) = (self.patterns(resource_type, scope), resource_word(resource_type));
             if patterns.is_empty() && self.needs.contains(&resource_type) {
                 return Err(format!(
-                    "The {preset} preset requires a name prefix or a {word} name. Use * to match all names"
+                    "The {preset} preset requires a prefix or a {word} name. Use * to match all names"
                 ));
             }
             if operations.is_empty() && scope.names.iter().any(|(named, _)| *named == resource_type) {

@@ -1,7 +1,7 @@
 //! Draining and balancing, as a client requests and follows them. The active controller plans and moves.
 //!
-//! A request is a setting of the cluster, so it outlasts the client that gave it. Invariant: every request can be repeated
-//! after a lost response, and every command after an interruption.
+//! A request is a setting of the cluster, so it outlasts the client that gave it. Invariant: every request can be
+//! repeated after a lost response, and every command after an interruption.
 
 mod drain;
 mod error;

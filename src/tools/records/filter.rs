@@ -157,7 +157,8 @@ impl ExactNumber {
 
 impl RecordCondition {
     pub fn parse(text: &str) -> Result<RecordCondition, String> {
-        let expected = "expected FIELD OPERATOR VALUE, such as 'amount > 100'. The operators are =, !=, <, <=, >, >=, ~, !~ and contains";
+        let expected = "expected FIELD OPERATOR VALUE, such as 'amount > 100'. The operators are =, !=, <, \
+                        <=, >, >=, ~, !~ and contains";
         // In a JSON pointer, a tilde before 0 or 1 is an escape.
         let masked = if text.starts_with('/') { text.replace("~0", "__").replace("~1", "__") } else { text.to_owned() };
         let found = OPERATORS.iter().filter_map(|row| Some((masked.find(row.0)?, row))).min_by_key(|(at, _)| *at);

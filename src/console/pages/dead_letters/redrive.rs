@@ -47,7 +47,8 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
     let body = html! {
         (verdict(&plan, &report))
         @if unread > 0 {
-            (banner(Tone::Warn, &format!("The dry run timed out before it read the last {}", counted(unread, "offset")), html! {
+            @let title = format!("The dry run timed out before it read the last {}", counted(unread, "offset"));
+            (banner(Tone::Warn, &title, html! {
                 p { "After this redrive completes, run another one to send the remaining records." }
             }))
         }

@@ -80,14 +80,15 @@ fn key_advice(visit: &Visit, count: usize, filter: &RecordFilter) -> Markup {
     let Some(key) = filter.exact_key().filter(|_| count > 1 && visit.text("partition").is_empty()) else {
         return html! {};
     };
-    let link = |partition: PartitionIndex| {
+    let link = |partitioner: Partitioner| {
+        let partition = partitioner.partition(key.as_bytes(), count as PartitionIndex);
         html! { a href=(chosen_link(visit, &[]).with("partition", partition)) { "partition " (partition) } }
     };
     html! {
         p.muted {
             "Searching one partition is faster. The Java producer sends this key to "
-            (link(Partitioner::Murmur2.partition(key.as_bytes(), count as PartitionIndex))) ", and librdkafka sends it to "
-            (link(Partitioner::Crc32.partition(key.as_bytes(), count as PartitionIndex))) "."
+            (link(Partitioner::Murmur2)) ", and librdkafka sends it to "
+            (link(Partitioner::Crc32)) "."
         }
     }
 }
