@@ -110,7 +110,8 @@ def drain(cluster: OperatedCluster, name: str) -> None:
         cluster.ottla(f"drain {broker}")
     except Rejected as error:
         # Topics with a replica on every broker cannot move. The drain still moves the others.
-        if "stuck" not in str(error) or "ottla.version" in str(error):
+        # The command is that of the entry node, and earlier builds say "stuck".
+        if not any(words in str(error) for words in ("move every replica", "stuck")) or "ottla.version" in str(error):
             raise
     until(f"{name} has left broker {broker}", lambda: broker not in cluster.brokers_of(name))
     cluster.ottla(f"drain {broker} --cancel")

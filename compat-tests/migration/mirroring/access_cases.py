@@ -39,7 +39,7 @@ def test_acls_and_quotas_follow(work: Path) -> None:
         mirror.lines = theirs.client_properties("reader").read_text()
         mirror.start()
         theirs.ottla("acls", "add", "--principal", "User:*", "--deny", "--operation", "write", "--topic", "orders")
-        mirror.await_notice("fence", area="acls")
+        mirror.await_notice("Deny Write ACL for User:* is not copied", area="acls")
         mirror.await_notice("keeps its existing quotas", area="quotas")
         assert _writers(target) == {"alice", "bob", "both", "own"}
         quotas = ours.ottla("configs", "--quotas", "--json")

@@ -44,7 +44,7 @@ def test_second_attempt(work: Path) -> None:
         source.create("orders")
         source.write("orders")
         mirror.begin_stop()
-        mirror.await_obstacle("it was recreated at the source")
+        mirror.await_obstacle("the topic was deleted and recreated on the source after cutover")
         target.delete("orders")
         mirror.order("--resume")
         mirror.order("--start", "--topics", "orders")

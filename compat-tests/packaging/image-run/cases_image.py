@@ -154,7 +154,8 @@ def test_warnings(work: Path) -> None:
     }
     with Project(work, services) as project:
         [node] = project.up()
-        said = dict(re.findall(r"set by the variable (\w+), (has no effect: |is not a setting)", node.log()))
+        warning = r"\(set by the variable (\w+)\) (has no effect: |is ignored: it is not a setting)"
+        said = dict(re.findall(warning, node.log()))
     explained = dict.fromkeys(["KAFKA_JMX_PORT", "KAFKA_ZOOKEEPER_CONNECT", "KAFKA_SECURITY_PROTOCOL"],
                               "has no effect: ")
-    assert said == {**explained, "KAFKA_NUM_PARTITONS": "is not a setting"}, said
+    assert said == {**explained, "KAFKA_NUM_PARTITONS": "is ignored: it is not a setting"}, said
