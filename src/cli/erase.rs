@@ -8,7 +8,7 @@ use clap::{ArgGroup, Args};
 use super::client::with_schema_stack;
 use super::jobs::{JobArgs, exit_code};
 use super::output::{confirm, print_json, print_table};
-use super::registry_access::RecordRegistryArgs;
+use super::registry_access::{LOOKUP_TIMEOUT, RecordRegistryArgs};
 use super::streaming::{run_stream, warn};
 use super::{print_error, read_text};
 use ottla_admin::jobs::JobPageInquiry;
@@ -134,7 +134,10 @@ impl EraseArgs {
         let versions = match self.registry.schemas(&self.shared.client, client).await {
             _ if self.hex => return Ok(forms),
             Ok(schemas) if schemas.0.is_err() => return Ok(forms),
-            Ok(schemas) => schemas.of_keys(topic).await.map_err(String::from),
+            Ok(schemas) => match client.env().timeout(LOOKUP_TIMEOUT, schemas.of_keys(topic)).await {
+                Some(found) => found.map_err(String::from),
+                None => Err("the schema registry did not respond in time".into()),
+            },
             Err(why) => Err(why),
         };
         let versions = match versions {
@@ -149,7 +152,9 @@ impl EraseArgs {
         let mut misfits = 0;
         for key in keys.iter().filter(|_| !versions.is_empty()) {
             let (before, text) = (forms.len(), String::from_utf8_lossy(key));
-            forms.extend(versions.iter().flat_map(|schema| schema.key_forms(&text)).map(|[stored, _]| stored));
+            for schema in &versions {
+                forms.extend(schema.key_forms(&text)?.map(|[stored, _]| stored));
+            }
             misfits += usize::from(forms.len() == before);
         }
         if misfits > 0 {

@@ -129,7 +129,8 @@ impl GetArgs {
             .of_keys(&self.topic)
             .await
             .map_err(|why| format!("{}. To search without schemas, use --raw", String::from(why)))?;
-        for [stored, payload] in versions.iter().flat_map(|schema| schema.key_forms(&self.key)) {
+        for schema in &versions {
+            let Some([stored, payload]) = schema.key_forms(&self.key)? else { continue };
             forms.stored.insert(stored);
             forms.with_header.insert(payload);
         }

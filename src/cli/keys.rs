@@ -1,6 +1,6 @@
 //! `ottla keys`: the most frequent keys of a topic.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::process::ExitCode;
 
 use clap::Args;
@@ -9,7 +9,7 @@ use super::client::{ClientArgs, run_command, with_schema_stack};
 use super::erase::from_hex;
 use super::output::{print_json, print_table};
 use super::print_line;
-use super::registry_access::RecordRegistryArgs;
+use super::registry_access::{LOOKUP_TIMEOUT, RecordRegistryArgs};
 use ottla_base::phrases::grouped;
 use ottla_client::KafkaClient;
 use ottla_client::facts::{FrequentKey, HotKeys, percent};
@@ -49,7 +49,7 @@ impl KeysArgs {
             run_command(async |env| {
                 let client = self.client.connect(&env).await?;
                 let mut found = client.hot_keys(&self.topic).await?;
-                let decoded = self.decoded(&client, &found.keys).await;
+                let decoded = env.timeout(LOOKUP_TIMEOUT, self.decoded(&client, &found.keys)).await.unwrap_or_default();
                 if self.json {
                     let mut json = serde_json::to_value(&found).map_err(|why| why.to_string())?;
                     for (at, text) in decoded {
@@ -80,7 +80,7 @@ impl KeysArgs {
         }
         let Ok(schemas) = self.registry.schemas(&self.client, client).await else { return decoded };
         let mut known = BTreeMap::new();
-        for id in framed.iter().map(|(_, key)| key.schema).collect::<std::collections::BTreeSet<_>>() {
+        for id in framed.iter().map(|(_, key)| key.schema).collect::<BTreeSet<_>>() {
             known.insert(id, schemas.named(id, &KeyOrValue::Key.subject(&self.topic)).await);
         }
         for (at, key) in framed {

@@ -26,6 +26,8 @@ use ottla_tools::remote_registry::{RemoteRegistry, basic_login, bearer_login};
 pub(super) const LOCAL_REGISTRY: &str = "http://localhost:8081";
 const URL_KEY: &str = "schema.registry.url";
 const PREFIX: &str = "schema.registry.";
+/// How long a command that also works without schemas waits for them.
+pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 /// Longer than a registry waits for its topic, so that its reason arrives.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -110,6 +112,10 @@ impl RecordRegistryArgs {
                         format!("no schema registry is known; use --registry-url, or set {URL_KEY} in the profile");
                     return Ok(RecordSchemas(Err(why)));
                 };
+                if is_encrypted && url.starts_with("http:") {
+                    // Nobody has asked for the credentials of a TLS profile to be sent in the clear.
+                    return Ok(RecordSchemas(Ok(Arc::new(registry_of(client.env(), &url, &BTreeMap::new())?))));
+                }
                 url
             }
         };
@@ -199,7 +205,9 @@ impl RegistryAccessArgs {
     /// Reads the files and variables. The error names the option.
     pub(super) fn registry(&self, env: &Env) -> Result<RemoteRegistry, String> {
         let properties = self.security.properties()?;
-        let of_profile = properties.get(URL_KEY).map(|url| registry_by(env, url, properties)).transpose()?;
+        let of_profile = properties.get(URL_KEY).map(|url| registry_by(env, url, properties)).transpose();
+        // A mistake about another registry does not concern this command.
+        let of_profile = of_profile.or_else(|why| if self.url.is_some() { Ok(None) } else { Err(why) })?;
         if self.url.is_none() && of_profile.is_none() && properties.get("bootstrap.servers").is_some() {
             warn(&properties.blame(&format!("{URL_KEY} is not set, so this command uses {LOCAL_REGISTRY}")));
         }

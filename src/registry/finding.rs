@@ -12,8 +12,11 @@ use crate::subject::{self, SubjectRights};
 use crate::worker::{LinkedSchema, SchemaWorker};
 use crate::{Framed, SchemaRef};
 use ottla_schemas::json::Json;
-use ottla_schemas::{JsonStyle, ParsedSchema, SchemaError, SchemaType, Strictness};
+use ottla_schemas::{JsonStyle, ParsedSchema, SchemaError, SchemaType, Strictness, WorkBudget};
 use ottla_web::{Caller, Operation, WebError};
+
+/// An example of a few megabytes is of no use to a person.
+const EXAMPLE_STEPS_MAX: u64 = 200_000;
 
 /// How a request names a schema.
 #[derive(Clone, Copy, Debug)]
@@ -179,7 +182,9 @@ impl SchemaWorker {
     /// An example of a record in readable JSON, whose dates and times are `now_s`.
     pub fn example(&mut self, schema: &FoundSchema, indexes: &[i32], now_s: i64) -> Result<String, SchemaError> {
         let mut text = String::new();
-        self.convert(&schema.linked, |codec, budget| codec.example(indexes, now_s, &mut text, budget))?;
+        self.convert(&schema.linked, |codec, _| {
+            codec.example(indexes, now_s, &mut text, &mut WorkBudget::new(EXAMPLE_STEPS_MAX))
+        })?;
         Ok(text)
     }
 

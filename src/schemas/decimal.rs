@@ -39,13 +39,11 @@ impl Decimal {
 
     /// Reads a JSON number, or a string that contains one.
     pub fn of_json(value: &Json) -> Result<Decimal, SchemaError> {
-        let parsed = match value {
-            Json::Number(text) | Json::String(text) => Decimal::parse(text),
-            _ => None,
-        };
-        parsed.ok_or_else(|| {
-            SchemaError(format!("expected a decimal number such as 12.50, got {:.100}", value.to_string()))
-        })
+        let expected = "expected a decimal number such as 12.50";
+        let (Json::Number(text) | Json::String(text)) = value else { return Err(SchemaError(expected.into())) };
+        let parsed =
+            Some(text).filter(|text| text.len() <= Json::NUMBER_BYTES_MAX).and_then(|text| Decimal::parse(text));
+        parsed.ok_or_else(|| SchemaError(format!("{expected}, got \"{text:.100}\"")))
     }
 
     fn parse(text: &str) -> Option<Decimal> {

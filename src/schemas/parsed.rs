@@ -113,6 +113,14 @@ impl ParsedSchema {
         })
     }
 
+    /// Returns the string that `text` stands for if it is typed without quotes and does not fit as JSON. What begins
+    /// like an object or an array is a mistake instead, and so is JSON that does not select a branch of a union.
+    pub fn unquoted_string(&self, text: &str) -> Option<Json> {
+        let is_union = matches!(&self.0, AnySchema::Avro(schema) if schema.is_union());
+        let is_mistake = text.trim_start().starts_with(['{', '[']) || is_union && Json::parse(text).is_ok();
+        (!is_mistake).then(|| Json::String(text.to_owned()))
+    }
+
     /// True if the outermost record, object or first message has this field: for `validateFields`.
     pub fn has_field(&self, name: &str) -> bool {
         each!(AnySchema, &self.0, schema => schema.has_field(name))

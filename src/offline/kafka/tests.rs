@@ -228,7 +228,7 @@ fn of_replicas_that_diverge_the_one_is_taken_that_kafka_would_keep() {
     let all = [shared, new[0].clone(), new[1].clone()];
     cluster.segment(3, 0, &all);
     cluster.check(&[1, 2, 3], &all);
-    assert!(cluster.check(&[1, 3], &all).contains("acks=1 may be missing: orders-0"));
+    assert!(cluster.check(&[1, 3], &all).contains("may be missing the latest records produced with acks=1: orders-0"));
     cluster.stop_cleanly(2);
     cluster.check(&[1, 2, 3], &all[..2]);
 }

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use super::defaults::NOT_FINITE;
 use super::readable::AvroInput;
-use super::types::{AvroId, AvroKind, AvroRecord, AvroTypes, clipped, name_steps};
+use super::types::{AvroId, AvroKind, AvroRecord, AvroTypes, clipped, excerpt, name_steps};
 use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::terms::SchemaError;
@@ -46,7 +46,7 @@ impl<'a> AvroEncoder<'a> {
         let underlying = self.underlying(id, value)?;
         let value = underlying.as_ref().unwrap_or(value);
         let (node, is_exact) = (&self.types[id], matches!(self.input, AvroInput::Exact));
-        let misfit = || SchemaError(format!("Expected {}. Got {}", clipped(node.label()), clipped(&value.to_string())));
+        let misfit = || SchemaError(format!("Expected {}. Got {}", clipped(node.label()), excerpt(value)));
         match (&node.kind, value) {
             (AvroKind::Null, Json::Null) => {}
             (AvroKind::Boolean, Json::Bool(flag)) => self.out.push(u8::from(*flag)),
@@ -103,7 +103,7 @@ impl<'a> AvroEncoder<'a> {
         let (label, inner) = match (value, value.as_object()) {
             (Json::Null, _) => ("null", value),
             (_, Some([(label, inner)])) => (label.as_str(), inner),
-            _ => return Err(refusal(&format!("Expected start-union. Got {}", clipped(&value.to_string())))),
+            _ => return Err(refusal(&format!("Expected start-union. Got {}", excerpt(value)))),
         };
         let at = labels().position(|one| one == label);
         let at = at.ok_or_else(|| refusal(&format!("Unknown union branch {}", clipped(label))))?;

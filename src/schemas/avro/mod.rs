@@ -11,6 +11,8 @@ mod parser;
 mod printer;
 mod readable;
 #[cfg(test)]
+mod readable_tests;
+#[cfg(test)]
 mod tests;
 mod types;
 
@@ -65,6 +67,10 @@ impl AvroSchema {
     pub(crate) fn record_name(&self, _indexes: &[i32]) -> Option<String> {
         let root = &self.0[self.0.root];
         matches!(root.kind, AvroKind::Record(_)).then(|| root.label().to_owned())
+    }
+
+    pub(crate) fn is_union(&self) -> bool {
+        matches!(self.0[self.0.root].kind, AvroKind::Union(_))
     }
 
     pub(crate) fn has_field(&self, name: &str) -> bool {

@@ -5,7 +5,7 @@
 
 use super::encoder::AvroEncoder;
 use super::logical::AvroLogical;
-use super::types::{AvroId, AvroKind, AvroRecord, clipped, name_steps};
+use super::types::{AvroId, AvroKind, AvroRecord, clipped, excerpt, name_steps};
 use crate::decimal::Decimal;
 use crate::json::Json;
 use crate::terms::SchemaError;
@@ -25,7 +25,7 @@ impl AvroEncoder<'_> {
     /// Returns the value that the underlying type stores for `value`; `None` if that is `value` itself.
     pub(super) fn underlying(&mut self, id: AvroId, value: &Json) -> Result<Option<Json>, SchemaError> {
         let AvroInput::Readable(logical) = self.input else { return Ok(None) };
-        let misfit = |wanted: &str| SchemaError(format!("expected {wanted}, got {}", clipped(&value.to_string())));
+        let misfit = |wanted: &str| SchemaError(format!("expected {wanted}, got {}", excerpt(value)));
         let code_points = |bytes: &[u8]| Json::String(bytes.iter().copied().map(char::from).collect());
         let kind = &self.types[id].kind;
         Ok(match (logical[id], value) {
@@ -48,7 +48,13 @@ impl AvroEncoder<'_> {
             (Some(AvroLogical::Uuid), _) => {
                 let uuid = value.as_str().and_then(|text| uuid::Uuid::try_parse(text).ok());
                 let uuid = uuid.ok_or_else(|| misfit("a UUID such as \"123e4567-e89b-12d3-a456-426614174000\""))?;
-                matches!(kind, AvroKind::Fixed(_)).then(|| code_points(uuid.as_bytes()))
+                match kind {
+                    AvroKind::Fixed(_) => Some(code_points(uuid.as_bytes())),
+                    // Java reads only the form with hyphens.
+                    _ => Some(uuid.to_string())
+                        .filter(|text| value.as_str().map(str::len) != Some(text.len()))
+                        .map(Json::String),
+                }
             }
             (Some(AvroLogical::Temporal(_)), Json::Number(_)) => None,
             (Some(AvroLogical::Temporal(temporal)), _) => {
@@ -97,7 +103,7 @@ impl AvroEncoder<'_> {
         }
         let labels =
             |ids: &[AvroId]| Vec::from_iter(ids.iter().take(20).map(|id| clipped(types[*id].label()))).join(", ");
-        let shown = || clipped(&value.to_string()).into_owned();
+        let shown = || excerpt(value);
         match (&fitting[..], failure) {
             ([_], _) => Ok(()),
             ([], Some((why, path))) => {
@@ -124,6 +130,8 @@ impl AvroEncoder<'_> {
         self.count(at);
         self.value(id, value).map_err(|why| {
             self.out.truncate(start);
+            // Making the error has taken time. The caller notices if the budget is used up.
+            _ = self.budget.spend(FAILED_ATTEMPT_STEPS);
             (why, std::mem::take(&mut self.failed_in))
         })
     }
@@ -184,6 +192,7 @@ impl AvroEncoder<'_> {
     }
 }
 
+const FAILED_ATTEMPT_STEPS: usize = 50;
 /// The default of a recursive record may need itself.
 const DEFAULTS_DEPTH_MAX: usize = 50;
 

@@ -142,6 +142,24 @@ pub(super) fn name_steps(name: &str) -> usize {
     1 + name.len() / 16
 }
 
+/// As much of a value as a message may quote. The work does not depend on the size of the value.
+pub(super) fn excerpt(value: &Json) -> String {
+    fn shortened(value: &Json, values_left: &mut usize) -> Option<Json> {
+        *values_left = values_left.checked_sub(1)?;
+        Some(match value {
+            Json::String(text) => Json::String(clipped(text).into()),
+            Json::Array(items) => Json::Array(items.iter().map_while(|item| shortened(item, values_left)).collect()),
+            Json::Object(members) => {
+                let member = |(key, item): &(String, Json)| Some((clipped(key).into(), shortened(item, values_left)?));
+                Json::Object(members.iter().map_while(member).collect())
+            }
+            other => other.clone(),
+        })
+    }
+    // So many values take more than the 200 characters that are shown.
+    clipped(&shortened(value, &mut 110).unwrap_or(Json::Null).to_string()).into()
+}
+
 /// As much of a text as a message may quote.
 pub(super) fn clipped(text: &str) -> Cow<'_, str> {
     text.char_indices().nth(200).map_or(text.into(), |(end, _)| format!("{}...", &text[..end]).into())

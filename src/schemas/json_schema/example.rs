@@ -38,7 +38,10 @@ impl<'a> JsonExample<'a> {
         Ok(match name.or(schema.get("properties").map(|_| "object")) {
             Some("object") => {
                 let properties = schema.get("properties").and_then(Json::as_object).unwrap_or_default();
-                let members = properties.iter().map(|(name, one)| Ok((name.clone(), self.value(one, depth + 1)?)));
+                let members = properties.iter().map(|(name, one)| {
+                    self.budget.spend_text(name.len())?;
+                    Ok((name.clone(), self.value(one, depth + 1)?))
+                });
                 Json::Object(members.collect::<Result<_, _>>()?)
             }
             Some("array") => {
@@ -46,7 +49,9 @@ impl<'a> JsonExample<'a> {
                 Json::Array(item.into_iter().filter(|item| *item != Json::Null).collect())
             }
             Some("string") => Json::String(self.string(schema.get("format").and_then(Json::as_str))),
-            Some("integer" | "number") => schema.get("minimum").cloned().unwrap_or(Json::Number("0".into())),
+            Some("integer" | "number") => {
+                schema.get("minimum").filter(|it| it.as_i64().is_some()).cloned().unwrap_or(Json::Number("0".into()))
+            }
             Some("boolean") => Json::Bool(false),
             _ => Json::Null,
         })

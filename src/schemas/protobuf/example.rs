@@ -44,6 +44,7 @@ impl ProtoExample<'_> {
         self.outer.push(name.to_owned());
         let (mut members, mut oneofs) = (Vec::new(), BTreeSet::new());
         for field in message.fields.values().filter(|field| field.oneof.is_none_or(|oneof| oneofs.insert(oneof))) {
+            self.budget.spend_text(field.name.len())?;
             let Some(value) = self.value(&field.holds)? else { continue };
             let value = match field.key {
                 Some(ProtoScalar::String) => Json::Object(vec![("key".into(), value)]),
@@ -61,7 +62,11 @@ impl ProtoExample<'_> {
         self.budget.spend(8)?;
         Ok(match held {
             ProtoHeld::Scalar(scalar) => Some(zero(*scalar)),
-            ProtoHeld::Enum(_, body) => body.values.first().map(|value| Json::String(value.name.clone())),
+            ProtoHeld::Enum(_, body) => {
+                let first = body.values.first().map(|value| value.name.clone());
+                self.budget.spend_text(first.as_ref().map_or(0, String::len))?;
+                first.map(Json::String)
+            }
             ProtoHeld::Message(held) if self.outer.len() < DEPTH_MAX && !self.outer.contains(&held.name) => {
                 Some(self.message(&held.name)?)
             }

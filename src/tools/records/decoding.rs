@@ -29,6 +29,7 @@ pub struct RecordView {
     /// All of them must hold.
     pub conditions: Vec<RecordCondition>,
     pub(super) parts: [ViewedPart; 2],
+    has_registry: bool,
     queries: mpsc::Sender<SchemaQuery>,
     known: BTreeMap<(KeyOrValue, SchemaRef), SchemaOutcome>,
     warn: fn(&str),
@@ -58,6 +59,7 @@ impl RecordView {
     /// A view that prints and passes everything as it is. `warn` is told once about each schema whose records fail.
     pub fn new(env: &Env, schemas: RecordSchemas, warn: fn(&str)) -> RecordView {
         let (queries, mut asked) = mpsc::channel::<SchemaQuery>(1);
+        let has_registry = schemas.0.is_ok();
         env.spawn(async move {
             while let Some((id, subject, response)) = asked.recv().await {
                 _ = response.send(schemas.named(id, &subject).await);
@@ -68,6 +70,7 @@ impl RecordView {
             style: JsonStyle::Readable,
             conditions: Vec::new(),
             parts: Default::default(),
+            has_registry,
             queries,
             known: BTreeMap::new(),
             warn,
@@ -118,12 +121,17 @@ impl RecordView {
         let schema = self.schema(record.topic, part, framed.schema);
         let json = &mut self.parts[part as usize].json;
         json.clear();
+        let is_deliberate = framed.is_deliberate();
         let state = match schema.map(|schema| (schema.decode(self.style, &framed, json), schema)) {
-            Ok((Ok(indexes), schema)) => PartState::Decoded(schema, indexes),
-            _ if !framed.is_deliberate() => PartState::Plain,
-            Ok((Err(why), schema)) => PartState::Failed(format!("the data does not match schema {}: {why}", schema.id)),
-            Err(SchemaLoadFailure::Unusable(why)) => PartState::Failed(why),
-            Err(SchemaLoadFailure::Registry(why)) => return Err(why),
+            Ok((Ok(indexes), schema)) if is_deliberate || schema.is_whole(self.style, &framed, json) => {
+                PartState::Decoded(schema, indexes)
+            }
+            Err(SchemaLoadFailure::Registry(why)) if is_deliberate || self.has_registry => return Err(why),
+            Ok((Err(why), schema)) if is_deliberate => {
+                PartState::Failed(format!("the data does not match schema {}: {why}", schema.id))
+            }
+            Err(SchemaLoadFailure::Unusable(why)) if is_deliberate => PartState::Failed(why),
+            _ => PartState::Plain,
         };
         if let PartState::Failed(why) = &state
             && self.warned.len() < WARNINGS_MAX

@@ -115,11 +115,11 @@ impl RecordEncoder {
         let as_string = || encode(&Json::String(text.to_owned()));
         if note.is_string {
             as_string().or_else(|why| as_json().map_err(|_| why))
-        } else if is_readable && !text.trim_start().starts_with(['{', '[']) {
-            // A string needs no quotes.
-            as_json().or_else(|why| as_string().map_err(|_| why))
         } else {
-            as_json()
+            as_json().or_else(|why| {
+                let string = schema.parsed.unquoted_string(text).filter(|_| is_readable);
+                string.and_then(|string| encode(&string).ok()).ok_or(why)
+            })
         }
     }
 }

@@ -7,10 +7,12 @@ use std::cmp::Ordering;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::json_text::{any_at, unquoted};
+use ottla_base::timestamps::parse_timestamp;
 use ottla_records::Header;
 
 const POINTER_DEPTH_MAX: usize = 32;
 const COMPILED_BYTES_MAX: usize = 512 << 10;
+const UNION_BRANCHES: [&str; 5] = ["{\"int\":", "{\"long\":", "{\"float\":", "{\"double\":", "{\"string\":"];
 /// Each with the name of its test, and whether that is negated. Longer ones come before their prefixes.
 const OPERATORS: [(&str, &str, bool); 10] = [
     (" contains ", "", false),
@@ -119,13 +121,28 @@ impl FilterTest {
             FilterTest::Equals(text) => bytes == text.as_bytes(),
             FilterTest::Compares(text, results) => match ExactNumber::parse(text.as_bytes()) {
                 Some(bound) => ExactNumber::parse(bytes).is_some_and(|it| results.contains(&it.compare(&bound))),
-                None => results.contains(&bytes.cmp(text.as_bytes())),
+                None => {
+                    // As text, 19:14:00.250Z would come before 19:14:00Z.
+                    let instant = |text: &str| parse_timestamp(text).filter(|_| text.contains(':'));
+                    let instants =
+                        instant(text).and_then(|bound| Some(instant(str::from_utf8(bytes).ok()?)?.cmp(&bound)));
+                    results.contains(&instants.unwrap_or_else(|| bytes.cmp(text.as_bytes())))
+                }
             },
         }
     }
 
-    /// In JSON, 1.0 equals 1.
+    /// In JSON, 1.0 equals 1, and the name of a union's branch does not hide its value.
     pub fn holds_for_json(&self, value: &str) -> bool {
+        let branch = |opening: &&str| value.strip_prefix(*opening)?.strip_suffix('}');
+        if UNION_BRANCHES.iter().find_map(branch).is_some_and(|inner| self.holds_for_plain(inner)) {
+            return true;
+        }
+        // As text, an object or an array would be greater than any word.
+        !(matches!(self, FilterTest::Compares(..)) && value.starts_with(['{', '['])) && self.holds_for_plain(value)
+    }
+
+    fn holds_for_plain(&self, value: &str) -> bool {
         if let (FilterTest::Equals(text), Some(number)) = (self, ExactNumber::parse(value.as_bytes())) {
             return ExactNumber::parse(text.as_bytes()) == Some(number);
         }
@@ -230,7 +247,8 @@ mod tests {
 
     #[test]
     fn a_condition_holds_where_it_should() {
-        let value = r#"{"amount":339.06,"day":"2026-02-05","note":"a = b","email":null,"a/b":[{"id":7}]}"#;
+        let value = r#"{"amount":339.06,"day":"2026-02-05","note":"a = b","email":null,"a/b":[{"id":7}],
+            "n":{"long":7},"at":"2026-02-05T19:14:00.250Z"}"#;
         let headers = [Header { key: "trace.id".into(), value: Some("17".into()) }];
         for (text, expected) in [
             ("amount>100", true),
@@ -244,6 +262,8 @@ mod tests {
             ("missing != 1", true),
             ("missing < 1", false),
             ("/a~1b/0/id = 7", true),
+            ("n > 5", true),
+            ("at > 2026-02-05T20:14:00+01:00", true),
             ("key = k-1", true),
             ("key !~ ^k", false),
             ("header.trace.id > 9", true),

@@ -112,7 +112,7 @@ pub(super) fn parse_noted_line(line: &[u8]) -> Result<(OutgoingRecord, [PartNote
     let index = |json: &str| {
         json.parse().ok().filter(|index| *index >= 0).ok_or("\"partition\" must be a non-negative integer")
     };
-    let record = OutgoingRecord {
+    let mut record = OutgoingRecord {
         partition: partition.filter(given).map(index).transpose()?,
         timestamp_ms: timestamp.filter(given).map(timestamp_of).transpose()?,
         key: bytes_of("key", key, key_base64)?.flatten(),
@@ -123,6 +123,12 @@ pub(super) fn parse_noted_line(line: &[u8]) -> Result<(OutgoingRecord, [PartNote
             .map_or(Ok(Vec::new()), headers_of)
             .map_err(|why| format!("\"headers\": {why}"))?,
     };
+    // With a schema ID, null is a value of that schema rather than a tombstone.
+    for (data, _) in
+        [&mut record.key, &mut record.value].into_iter().zip(&notes).filter(|(_, note)| note.schema.is_some())
+    {
+        data.get_or_insert_with(|| "null".into());
+    }
     Ok((record, notes))
 }
 

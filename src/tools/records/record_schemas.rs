@@ -179,9 +179,9 @@ impl LoadedSchema {
         self.messages.iter().skip(1).filter(|(_, indexes)| fits(indexes)).map(|(name, _)| &**name).collect()
     }
 
-    /// The bytes that this schema gives a key that a person typed, as each message that it fits: with the schema ID,
-    /// and as the bare payload that goes with an ID in a header.
-    pub fn key_forms(&self, text: &str) -> Vec<[Vec<u8>; 2]> {
+    /// The bytes that this schema gives a key that a person typed: with the schema ID, and as the bare payload that goes
+    /// with an ID in a header. Returns `None` if the key does not fit, and fails if it fits several message types.
+    pub fn key_forms(&self, text: &str) -> Result<Option<[Vec<u8>; 2]>, String> {
         let first = [(String::new(), Vec::new())];
         let messages = if self.messages.is_empty() { &first[..] } else { &self.messages };
         let values = [Json::parse(text).ok(), Some(Json::String(text.to_owned()))];
@@ -190,9 +190,19 @@ impl LoadedSchema {
             self.encode(JsonStyle::Readable, value, indexes, &mut payload).ok()?;
             Some([[&self.id.prefix(self.schema_type, indexes)[..], &payload].concat(), payload])
         };
-        messages
-            .iter()
-            .filter_map(|(_, indexes)| values.iter().flatten().find_map(|value| form(indexes, value)))
-            .collect()
+        let mut forms =
+            messages.iter().filter_map(|(_, indexes)| values.iter().flatten().find_map(|value| form(indexes, value)));
+        match (forms.next(), forms.next()) {
+            (only, None) => Ok(only),
+            _ => Err(format!("a key fits several message types of schema {}; specify its bytes with --hex", self.id)),
+        }
+    }
+
+    /// True if `json` is all that an Avro payload holds. A reader ignores the bytes behind a value.
+    pub(super) fn is_whole(&self, style: JsonStyle, framed: &Framed<'_>, json: &str) -> bool {
+        let mut again = Vec::new();
+        self.schema_type != SchemaType::Avro
+            || Json::parse(json).and_then(|value| self.encode(style, &value, &[], &mut again)).is_ok()
+                && framed.open(self.schema_type).is_ok_and(|(_, payload)| payload.len() == again.len())
     }
 }

@@ -106,6 +106,11 @@ impl RecordDraft {
         draft
     }
 
+    /// The IDs of the schemas with which the key and the value are shown.
+    pub(super) fn schema_ids(&self) -> String {
+        self.parts.each_ref().map(|part| part.schema.as_ref().map_or(0, |schema| schema.id).to_string()).join(",")
+    }
+
     pub(super) fn header_lines(&self) -> String {
         self.headers.iter().filter_map(|(_, line)| Some(format!("{}\n", line.as_ref()?))).collect()
     }

@@ -187,13 +187,13 @@ mod tests {
     fn an_error_names_the_field() {
         assert!(parse(["key", "left over", "equals", ""]).unwrap().is_none());
         for (fields, expected) in [
-            (["json", "id", "", "1"], "Name: "),
-            (["json", &"/a".repeat(33), "", "1"], "Name: "),
+            (["json", "id", "", "1"], "enter a JSON pointer"),
+            (["json", &"/a".repeat(33), "", "1"], "enter a JSON pointer"),
             (["", "", "regex", "(a"], "Search: invalid regular expression: unclosed group"),
             (["", "", "regex", r"(a)\1"], "backreferences"),
             (["", "", "regex", "((a{100}){100}){100}"], "too large"),
             (["", "", "", &"a".repeat(1025)], "1024 bytes"),
-            (["script", "", "", "1"], "Search in: "),
+            (["script", "", "", "1"], "'Search in' list"),
         ] {
             let why = parse(fields).unwrap_err();
             assert!(why.contains(expected), "{why}");

@@ -38,6 +38,10 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
     demand_write(&visit)?;
     let may_read = visit.caller.may_see(Operation::Read, ResourceType::Topic, topic);
     let copy = RecordDraft::of_copy(&visit).await?;
+    // Otherwise a part that was shown as binary data, or the reverse, would count as edited.
+    if copy.as_ref().is_some_and(|copy| copy.schema_ids() != visit.text("copy-schemas")) {
+        return Err(PageFailure::new(409, "The record's schema became available or unavailable. Reload the form"));
+    }
     match Box::pin(store(&visit, copy.as_ref().unwrap_or(&RecordDraft::default()))).await {
         Ok(Some((partition, offset @ 0..))) => {
             let client = visit.client();
@@ -136,11 +140,8 @@ async fn encoded(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> Resul
         };
         let mut bytes = SchemaRef::Id(schema.id).prefix(schema.schema_type, &indexes);
         let mut encode = |value: Json| worker.encode_readable(&schema, (&value, &indexes), &mut bytes);
-        match Json::parse(&text).and_then(&mut encode) {
-            // A string needs no quotes.
-            Err(why) if !text.trim_start().starts_with(['{', '[']) => encode(Json::String(text)).map_err(|_| why),
-            outcome => outcome,
-        }?;
+        let outcome = Json::parse(&text).and_then(&mut encode);
+        outcome.or_else(|why| parsed.unquoted_string(&text).and_then(|string| encode(string).ok()).ok_or(why))?;
         Ok(bytes)
     });
     encoded.await.map(Bytes::from).map_err(|why| PageFailure::invalid(format!("{named}: {:.1000}", why.0)))
@@ -196,7 +197,7 @@ async fn form(visit: &Visit, count: usize, copy: Option<RecordDraft>) -> Console
     let tombstone = field(visit, "tombstone", "Tombstone").initial(if draft.is_tombstone { "true" } else { "" });
     let body = html! {
         section.card { form.padded.stack method="post" action=(records_link(visit, topic, &["new"])) {
-            @if is_copy { (hidden("copy", visit.text("copy"))) }
+            @if is_copy { (hidden("copy", visit.text("copy"))) (hidden("copy-schemas", &draft.schema_ids())) }
             div.row {
                 @let key_field = field(visit, "key", "Key").initial(&key.text).placeholder(&key_placeholder);
                 @if key.text.contains('\n') || typed(visit, "key").contains('\n') {

@@ -221,7 +221,7 @@ fn a_drain_moves_only_the_replicas_of_its_broker() {
     assert!(
         place_in(&cluster.image, &Default::default(), 0..1, 5, 0)
             .unwrap_err()
-            .ends_with("ottla.drain.brokers are excluded: 3.")
+            .ends_with("(ottla.drain.brokers) get no new replicas: 3.")
     );
 }
 
