@@ -81,7 +81,7 @@ class Shop:
 
     def create(self, topic: str, partitions: int = 1) -> None:
         admin = self.site.admin()
-        admin.create_topics([NewTopic(topic, partitions, 1)])[topic].result(LIMIT_S)
+        admin.create_topics([NewTopic(topic, partitions, 1, config={"retention.ms": "-1"})])[topic].result(LIMIT_S)
         until(f"topic {topic}", lambda: topic in admin.list_topics(timeout=LIMIT_S).topics)
 
     def register(self, subject: str, schema: str, kind: str = "AVRO") -> int:
@@ -94,9 +94,10 @@ class Shop:
     def write(self, topic: str, records: Iterable[dict[str, Any]], partitioner: str = "consistent_random") -> None:
         """Stores records that are given as the arguments of `Producer.produce`."""
         producer = Producer({**self.site.kafka(), "partitioner": partitioner, "queue.buffering.max.messages": 0})
+        errors: list[object] = []
         for one in records:
-            producer.produce(topic, **one)
-        assert producer.flush(LIMIT_S) == 0
+            producer.produce(topic, **one, on_delivery=lambda error, _: errors.append(error))
+        assert producer.flush(LIMIT_S) == 0 and set(errors) == {None}
 
     def stored(self, topic: str) -> list[Any]:
         """All messages of a topic without transactions, by partition and offset."""

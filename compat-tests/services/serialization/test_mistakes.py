@@ -37,8 +37,9 @@ def test_tombstones_follow_the_partitioner(shop: Shop, theirs: str, ours: str) -
 
 
 def test_times_as_the_console_prints_them(shop: Shop) -> None:
-    shop.write("times", [{"value": str(hour), "timestamp": 1_893_456_000_000 + hour * 3_600_000} for hour in range(3)])
-    for time in ("2030-01-01 01:00:00", "2030-01-01 01:00:00.000 UTC"):
+    shop.create("times")
+    shop.write("times", [{"value": str(hour), "timestamp": 1_577_836_800_000 + hour * 3_600_000} for hour in range(3)])
+    for time in ("2020-01-01 01:00:00", "2020-01-01 01:00:00.000 UTC"):
         assert shop.ottla("consume", "times", "--from", time, "--until", "end").out == "1\n2\n"
 
 

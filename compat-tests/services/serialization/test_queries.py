@@ -54,7 +54,7 @@ def test_keys_with_schemas(shop: Shop) -> None:
     name, of_key = {"name": "id", "type": "string"}, SerializationContext("orders", MessageField.KEY)
     versions = [record("Key", dict(name)), record("Key", dict(name), {"name": "shop", "type": "int", "default": 1})]
     shop.write("orders", [{"key": shop.avro(schema)({"id": key}, of_key), "value": f"{key} v{version}",
-                           "timestamp": 1_900_000_000_000 + version}
+                           "timestamp": 1_700_000_000_000 + version}
                           for version, schema in enumerate(versions) for key in ("o-7", "o-8") for _ in range(20)])
     assert '{"id":"o-7","shop":1}' in shop.ottla("keys", "orders").out
     assert shop.ottla("get", "orders", '{"id": "o-7"}').out == "o-7 v1\n"
