@@ -61,6 +61,8 @@ FAULTS: dict[str, list[tuple[str, str]]] = {
     "OttlaMirrorLateRecords": [condition("mirror_late_records")],
     "OttlaMirrorFailed": [condition("mirror_failed")],
     "OttlaMirrorSourceSilent": [condition("mirror_source_silent")],
+    "OttlaMirrorIncomplete": [condition("mirror_incomplete")],
+    "OttlaStateLimited": [condition("state_limited")],
     "OttlaTierOtherOwner": [condition("tier_other_owner")],
     "OttlaTierFails": [condition("tier_fails")],
     "OttlaTierUploadsLag": [condition("tier_uploads_lag")],

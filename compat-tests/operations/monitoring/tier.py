@@ -92,7 +92,7 @@ def test_leaving_the_tier(work: Path) -> None:
         export = [node.target.program, "export", node.data, "--data-dir", work / "kafka", "--override",
                   "controller.quorum.voters=1@127.0.0.1:9093"]
         code, said = run(*export)
-        expect("an export", code != 0 and "records of orders exist only in tiered storage" in said, said)
+        expect("an export", code != 0 and "orders: some of their records exist only in tiered" in said, said)
 
         node.settings = with_tier
         node.start()

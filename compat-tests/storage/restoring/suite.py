@@ -188,7 +188,7 @@ def test_separate_roles(work: Path) -> None:
     controller, *brokers = cluster.nodes
     controller.settings["process.roles"] = "controller"
     restore(brokers[0], "--yes", "--brokers", "2,3", code=1, says="Restore a controller first")
-    restore(controller, "--yes", code=1, says="node 1 is not a broker")
+    restore(controller, "--yes", code=1, says="node 1, which is not a broker")
     restore(controller, "--yes", "--brokers", "2,3")
     for node in brokers:
         node.settings["log.dirs"] = f"{node.data},{node.data}-more"
@@ -379,4 +379,4 @@ def test_receipt(work: Path) -> None:
     for number, path in enumerate((work / "backup").rglob("*")):
         if path.is_file() and PLANTED + b"alice" in path.read_bytes():
             shutil.copy(path, broker.data / "records" / f"left-{number}")
-    ottla(*plain, broker.data, code=1, says="data outside any log: 2 erased records")
+    ottla(*plain, broker.data, code=1, says="(not part of a current partition): 2 erased records")

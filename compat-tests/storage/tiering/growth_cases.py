@@ -166,7 +166,7 @@ def over_a_cycle(bed: Bed) -> tuple[float, float, int]:
     The metadata gains runs until some move to an index, and its log grows until a snapshot replaces it. A single
     restart would measure the position in these two cycles, which are the same at any size.
     """
-    (node,), samples = bed.nodes, []
+    (node,), samples, elapsed = bed.nodes, [], []
     for _round in range(36):
         fill_runs(bed, 1)
         bed.await_uploaded("t", PARTITIONS - 1)
@@ -174,9 +174,12 @@ def over_a_cycle(bed: Bed) -> tuple[float, float, int]:
         until("a restore point", lambda old=before: max(bed.store.objects("restore")) > old)  # type: ignore[misc]
         point = point_bytes(bed)
         assert node.stop() == 0
-        samples.append((node.start(), node.memory_bytes(), point))
+        elapsed.append(node.start())
+        # CPU time, because the load of the machine may change in the minutes between the two sizes.
+        samples.append((node.cpu_s(), node.memory_bytes(), point))
         until("a read", lambda: bed.fetch("t", 300)["records"])
-    log(f"starts: {[(round(start_s, 2), memory >> 20) for start_s, memory, _ in samples]}")
+    log(f"CPU seconds and MiB: {[(round(cpu_s, 2), memory >> 20) for cpu_s, memory, _ in samples]}")
+    log(f"mean elapsed time of a start: {statistics.mean(elapsed):.2f} s")
     starts, memories, points = zip(*samples, strict=True)
     return statistics.mean(starts), statistics.mean(memories), max(points)
 
