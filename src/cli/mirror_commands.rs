@@ -94,7 +94,8 @@ impl MirrorInvocation<'_> {
                 let count = counted(topics.len(), "topic");
                 self.done(
                     format!(
-                        "Mirroring will resume for {count}, accepting the data loss. Use --describe to check progress"
+                        "The data loss is accepted, and mirroring of {count} will resume. Use --describe to check \
+                         progress"
                     ),
                     topics,
                 )

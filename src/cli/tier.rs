@@ -74,9 +74,9 @@ impl TierArgs {
                 progress = client.ask(node, &RebuildTier { starts: false }).await?;
             }
             if progress.missing_ranges > 0 {
-                let ranges = counted(progress.missing_ranges, "range");
+                let ranges = counted(progress.missing_ranges, "offset range");
                 return Err(format!(
-                    "the manifest was rebuilt, but the bucket is missing the records of {ranges} of offsets. Search \
+                    "the manifest was rebuilt, but some records are missing from the bucket ({ranges}). Search \
                      the broker logs for details.\nRestore the missing objects. Alternatively, delete all records up \
                      to and including the last missing offset"
                 ));

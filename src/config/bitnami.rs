@@ -357,8 +357,6 @@ mod tests {
         let alone = load(&USERS[..2]).unwrap();
         assert_eq!(alone.text("listener.name.controller.plain.sasl.jaas.config"), Some(format!("{PLAIN};").as_str()));
         let several = [("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093")];
-        assert!(
-            load(&[&USERS[..3], &several].concat()).unwrap_err().contains("KAFKA_CONTROLLER_PASSWORD, which is not")
-        );
+        assert!(load(&[&USERS[..3], &several].concat()).unwrap_err().contains("KAFKA_CONTROLLER_PASSWORD is not set"));
     }
 }

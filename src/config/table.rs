@@ -237,7 +237,7 @@ const STRATEGY: Valid = Custom {
 const THROTTLED: &str = "[partitionId]:[brokerId],... or *";
 
 // Why a setting has no effect.
-const THREADS: &str = "all work runs on a shared thread pool";
+const THREADS: &str = "Ottla has one shared thread pool instead of Kafka's separate pools";
 const NO_KERBEROS: &str = "Kerberos is not supported";
 const OF_KAFKA: &str = "only Kafka's built-in classes are recognized; startup fails if any other class is specified";
 const OF_JAVA: &str = "the standard Java values are accepted and ignored; startup fails with any other value";
@@ -1570,8 +1570,8 @@ settings! {
              complete.";
         "ottla.tier.take.over" ottla_tier_take_over: i64 = "-1", AtLeast(-1), ClusterWide, Yes,
             "Lets this cluster take over a tiered storage location that another cluster owns. Use this setting only if \
-             the other cluster is permanently shut down. Use the value that `/health/ready` shows on this cluster. -1 \
-             disables takeover.";
+             the other cluster is permanently shut down. Set it to the number that this cluster's `/health/ready` \
+             response suggests. -1 disables takeover.";
     }
     section "Encryption at rest" {
         "ottla.encryption.root.key" ottla_encryption_root_key: Option<Password> = null, Any, ReadOnly, Yes,

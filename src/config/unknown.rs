@@ -52,7 +52,7 @@ mod tests {
 
     #[test]
     fn keys_of_other_programs_are_explained() {
-        let is_explained = |name| warning(name, "here").contains("set here, has no effect: ");
+        let is_explained = |name| warning(name, "here").contains("(set here) has no effect: ");
         assert_eq!(["zookeeper.connect", "jmx.port", "port"].map(is_explained), [true; 3]);
         assert_eq!(["rsm.config.s3.region", "remote.storage.enable"].map(is_explained), [true; 2]);
         assert!(warning("retention.ms", "here").ends_with("setting; on a broker, use `log.retention.ms`"));

@@ -148,7 +148,7 @@ mod tests {
             assert_eq!(mapped(rules, "CN=alice").as_deref(), Some(expected), "{rules}");
         }
         for rules in ["RULE:a/$1/", "RULE:(a)/$/", "RULE:(a)/${b}/"] {
-            assert!(PrincipalMapping::parse(rules).unwrap_err().contains("unknown group"), "{rules}");
+            assert!(PrincipalMapping::parse(rules).unwrap_err().contains("unknown capture group"), "{rules}");
         }
     }
 

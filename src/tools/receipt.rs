@@ -15,7 +15,7 @@ const COPIES: &str = "data that consumers have already read, and copies in other
                       topics, changelogs, mirrors)";
 const MEMORY: &str = "the memory, swap and core dumps of running brokers";
 const OTHER_KEYS: &str = "records that hold the same data under a different record key, and records produced after the \
-     job started, even with an erased record key";
+     job started, even if they have one of the erased keys";
 const READABLE_BACKUPS: &str =
     "older backups, disk snapshots, older object versions and freed disk blocks may still contain the erased records";
 const OLD_RINGS: &str = "copies of the key rings and tiered storage keys made before this job can still decrypt \

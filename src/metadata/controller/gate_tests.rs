@@ -194,7 +194,7 @@ fn every_feature_waits_for_an_old_broker_even_if_it_is_down() {
         let fence = BrokerChange { fenced: Some(true), ..BrokerChange::of(BrokerId(3), epoch) };
         cluster.image.absorb(&[MetadataRecord::BrokerChange(fence)]);
         let before = cluster.image.clone();
-        assert_rejected(use_feature(&mut cluster), "requires ottla.version 1, and node 3 has not");
+        assert_rejected(use_feature(&mut cluster), "requires ottla.version 1, but node 3 has not");
         assert_eq!(cluster.image, before);
         cluster.start(3, CAPABLE).unwrap();
         use_feature(&mut cluster).unwrap();

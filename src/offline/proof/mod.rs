@@ -57,8 +57,8 @@ impl ErasureClaim {
         }
         if job.hashes.is_empty() {
             return Err(
-                "the erasure receipt omits the hashes of the erased keys, which are visible only to users with Delete \
-                 permission on the topic. Download the receipt again as such a user"
+                "the erasure receipt omits the hashes of the erased keys. Download it again as a user who has Delete \
+                 permission on the topic"
                     .into(),
             );
         }

@@ -133,7 +133,7 @@ mod tests {
     fn a_removal_takes_what_is_left_of_each_node_and_spares_the_quorum() {
         assert_eq!(removal(&[9, 7, 2], true), Ok(Leavers { brokers: vec![2], voters: vec![9], absent: vec![7] }));
         assert_eq!(removal(&[2], false), Ok(Leavers { brokers: vec![2], ..Leavers::default() }));
-        assert!(removal(&[2, 1], false).unwrap_err().starts_with("Node 1 is a voter in a static quorum"));
+        assert!(removal(&[2, 1], false).unwrap_err().starts_with("Node 1 cannot be removed because it is a voter"));
         assert!(removal(&[9, 1], true).unwrap_err().starts_with("Removing nodes 1 and 9 would leave the quorum"));
     }
 

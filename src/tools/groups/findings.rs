@@ -184,6 +184,8 @@ mod tests {
     /// The sentences about a group that is 7 offsets and 5 seconds behind, after a change.
     fn check(change: fn(&mut GroupOverview), expected: &[&str]) {
         let mut report = report(&[(3, Some(10))]);
+        // The assigned partitions without a committed offset are empty.
+        report.partitions[1..].iter_mut().for_each(|partition| partition.end = Some(0));
         report.overview.lag.time_ms = Some(5000);
         change(&mut report.overview);
         assert_eq!(Vec::from_iter(report.findings(0).into_iter().map(|finding| finding.sentence)), expected);

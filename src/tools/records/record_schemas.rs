@@ -179,8 +179,8 @@ impl LoadedSchema {
         self.messages.iter().skip(1).filter(|(_, indexes)| fits(indexes)).map(|(name, _)| &**name).collect()
     }
 
-    /// The bytes that this schema gives a key that a person typed: with the schema ID, and as the bare payload that goes
-    /// with an ID in a header. Returns `None` if the key does not fit, and fails if it fits several message types.
+    /// The bytes that this schema gives a key that a person typed: with the schema ID, and as the bare payload that
+    /// goes with an ID in a header. Returns `None` if the key does not fit, and fails if it fits several message types.
     pub fn key_forms(&self, text: &str) -> Result<Option<[Vec<u8>; 2]>, String> {
         let first = [(String::new(), Vec::new())];
         let messages = if self.messages.is_empty() { &first[..] } else { &self.messages };

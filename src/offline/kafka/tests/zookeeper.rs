@@ -97,7 +97,7 @@ fn what_zookeeper_lacks_is_refused_or_reported() {
     assert!(refusal(8, create("/kafka-acl/Topic/a", "{}")).contains("/kafka/kafka-acl/Topic/a in ZooKeeper"));
     assert!(refusal(8, create("/cluster/id", r#"{"id":"e"}"#)).contains("cluster c was not found"));
     let of_next_leader = import((1 << 32) + 1, &[create("/other", "")], &[0, 1]).unwrap();
-    assert!(of_next_leader.notes[0].ends_with("skipped an incomplete write after transaction 0x100000001"));
+    assert!(of_next_leader.notes[0].contains("skipped an incomplete write after transaction 0x100000001 "));
     let cluster = cluster();
     cluster.refuses(&[1, 2], "specify the dataDir of one ZooKeeper server");
     let without_log = cluster.transfer(vec![cluster.dir(2), cluster.path("zookeeper")], &["ottla"], true);

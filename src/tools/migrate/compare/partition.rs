@@ -246,7 +246,8 @@ impl PartitionWalk {
                 continue;
             }
             let detail = format!(
-                "only {} has this record. Compaction cannot explain this, because no newer record has the same key",
+                "only {} has this record. Compaction cannot have removed it from the other cluster, because no newer \
+                 record has the same key",
                 lone.holder
             );
             self.differs(lone_kind(lone.holder), lone.offset, detail);
