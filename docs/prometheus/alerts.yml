@@ -22,7 +22,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'Partitions cannot be read or written. `ottla_partition_without_leader` lists them with the reason.'
+          description: 'Some partitions have no leader and cannot be read or written. The metric `ottla_partition_without_leader` shows which ones and why.'
       - alert: OttlaBelowMinIsr
         expr: 'sum by (job) (kafka_server_replicamanager_underminisrpartitioncount{job=~"ottla.*"}) > 0'
         for: 1m
@@ -64,7 +64,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          description: 'The disk is predicted to fill up within a day. This rule requires node_exporter; set the mount point in the rule to the volume that holds `log.dirs`.'
+          description: 'The disk is predicted to fill up within a day. This rule requires node_exporter. Edit the rule''s `mountpoint` to match the volume that holds `log.dirs`.'
       - alert: OttlaSlowDisk
         expr: 'histogram_quantile(0.99, rate(ottla_disk_sync_duration_seconds_bucket{job=~"ottla.*"}[5m])) > 1'
         for: 10m
@@ -92,21 +92,21 @@ groups:
         labels:
           severity: warning
         annotations:
-          description: 'An unclean leader election may have lost committed records. Compare the data with what producers sent.'
+          description: 'An unclean leader election may have lost committed records. Check the affected topics for missing records.'
       - alert: OttlaConsumerLag
         expr: 'max by (job, consumergroup, topic) (kafka_consumergroup_lag{job=~"ottla.*"}) > 100000'
         for: 10m
         labels:
           severity: warning
         annotations:
-          description: 'A consumer group is falling behind. Adjust the threshold for each topic.'
+          description: 'A consumer group is falling behind. Check its consumers. If this lag is normal for the topic, adjust the alert''s threshold.'
       - alert: OttlaCompactionFailed
         expr: 'kafka_log_logcleanermanager_uncleanable_partitions_count{job=~"ottla.*"} > 0'
         for: 0m
         labels:
           severity: warning
         annotations:
-          description: 'Log compaction failed. Check the log for the partition and the cause; compaction is retried after a restart.'
+          description: 'Log compaction failed. The broker''s log names the partition and the cause; compaction is retried after a restart.'
       - alert: OttlaUnclaimedLogs
         expr: 'ottla_unclaimed_partitions{job=~"ottla.*"} > 0'
         for: 10m
@@ -141,14 +141,14 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'A majority of voters is down or unreachable from this node. Leaders cannot be elected and topics cannot be created. Start the voters listed in `/health/ready`. If their disks are lost, follow "Lost majority" in docs/operate/operations.md.'
+          description: 'A majority of voters is down or unreachable from this node. Leaders cannot be elected and topics cannot be created. Request `/health/ready` to see which controllers are unreachable, and start them. If their disks are lost, follow "Lost majority" in docs/operate/operations.md.'
       - alert: OttlaControllerRefuses
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="controller_refuses"}) > 0'
         for: 1m
         labels:
           severity: critical
         annotations:
-          description: 'A certificate is not trusted, authentication fails, or this node is not authorized. Fix the trust store or the credentials for the controller listener. List every node in `super.users` on every controller.'
+          description: 'The connection to a controller failed because of an untrusted certificate, invalid credentials or missing permissions. Fix the trust store or the credentials for the controller listener. List every node in `super.users` on every controller.'
       - alert: OttlaControllerOnlyObserves
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="only_observer"}) > 0'
         for: 10m
@@ -162,14 +162,14 @@ groups:
         labels:
           severity: warning
         annotations:
-          description: 'The voter is down or unreachable, or its disk was replaced. The quorum can tolerate one fewer failure. Start the voter, or remove it if the quorum is dynamic. Do not stop another voter until then.'
+          description: 'The voter is down or unreachable, or its disk was replaced. Without this voter, the quorum tolerates fewer failures. Start the voter. In a dynamic quorum, you can remove it instead. Do not stop any other voter in the meantime.'
       - alert: OttlaVoterLags
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="voter_lags"}) > 0'
         for: 5m
         labels:
           severity: warning
         annotations:
-          description: 'The voter responds but is missing committed metadata. This is normal shortly after the voter starts. Otherwise, check its disk and network.'
+          description: 'The voter responds but is missing committed metadata. A voter normally lags for a short time after it starts. If the lag persists, check the voter''s disk and network.'
       - alert: OttlaNodeCatchesUp
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="catching_up"}) > 0'
         for: 30m
@@ -183,130 +183,130 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'A read or write has taken longer than `ottla.disk.stall.timeout.ms`, or reads are failing. The directory''s replicas have left the ISR, except where no other replica is in sync. Check the disk, the disk controller or the network storage. The replicas rejoin automatically when I/O recovers.'
+          description: 'A read or write has taken longer than `ottla.disk.stall.timeout.ms`, or reads are failing. Each replica in the directory leaves the ISR, unless it is the last in-sync replica. Check the disk, the disk controller or the network storage. The replicas rejoin automatically when I/O recovers.'
       - alert: OttlaRecordsUnreadable
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="records_unreadable"}) > 0'
         for: 0m
         labels:
           severity: critical
         annotations:
-          description: 'No available replica has a good copy of the records. Consumers of this replica cannot read past them. Start the brokers that host the other replicas; the repair is retried every few seconds. If no replica has a good copy, restore the topic from a backup, or discard the records with `ottla skip-damaged`.'
+          description: 'No available replica has an intact copy of the damaged records. Consumers that fetch from this broker cannot read past those records. Start the brokers that host the other replicas; the repair is retried every few seconds. If no replica has a good copy, restore the topic from a backup, or discard the records with `ottla skip-damaged`.'
       - alert: OttlaIndexDamaged
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="index_damaged"}) > 0'
         for: 1m
         labels:
           severity: critical
         annotations:
-          description: 'The node restarts automatically to rebuild the index. The condition persists if there is not enough free space for the rebuild, or if a replica has lost its log and no other broker leads the partition. Free up disk space, or start the brokers that host the other replicas. See "Damaged index" in docs/operate/disk-faults.md.'
+          description: 'The node restarts automatically to rebuild the damaged index. The rebuild needs free disk space. If it fails, the affected replicas must be replicated again, and they stay offline while there is no leader to copy from. Free up disk space, or start the brokers that host the other replicas. See "Damaged index" in docs/operate/disk-faults.md.'
       - alert: OttlaReplicaDamaged
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="replica_damaged"}) > 0'
         for: 10m
         labels:
           severity: warning
         annotations:
-          description: 'A read or the scrubber found corrupt or missing data. The replica leaves the ISR, fetches the records from another replica, and rejoins. Wait. If the condition persists, check that the disk has free space. If it recurs, replace the disk.'
+          description: 'A read or a background check found corrupt or missing data. The replica leaves the ISR, fetches the records from another replica, and rejoins. Wait for the broker to repair the damaged replica. If the repair does not finish, check that the disk has free space. If corruption keeps occurring, replace the disk.'
       - alert: OttlaDiskOnProbation
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="disk_probation"}) > 0'
         for: 5m
         labels:
           severity: warning
         annotations:
-          description: 'The directory''s replicas stay out of the ISR for a period that doubles with each stall, so that leadership does not flap. Wait. If the condition recurs, replace the disk.'
+          description: 'Disk I/O in a data directory stalled and has now recovered. Its replicas rejoin the ISR after a delay, so that an unreliable disk does not cause repeated leader changes. The delay doubles with each stall. Wait for the replicas to rejoin the ISR. If the disk stalls again, replace it.'
       - alert: OttlaTaskPanicked
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="task_panicked"}) > 0'
         for: 0m
         labels:
           severity: warning
         annotations:
-          description: 'A bug closed a connection or crashed a task, which was restarted. A panic in a critical task terminates the process instead. Report the bug and include the panic message from standard error. The condition clears after ten minutes.'
+          description: 'An internal error (a Rust panic) occurred because of a bug in Ottla. The node closed the affected connection or restarted the affected task, and is still running. Report the bug and include the panic message from standard error. The condition clears after ten minutes.'
       - alert: OttlaLogBlocked
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="log_blocked"}) > 0'
         for: 5m
         labels:
           severity: warning
         annotations:
-          description: 'Nothing is reading the process''s standard output. The node continues to serve requests. Restart the log collector, or redirect the output to a file.'
+          description: 'Ottla is dropping log messages because nothing is reading its standard output. The node continues to serve requests. Restart the program that reads Ottla''s standard output, or redirect standard output to a file.'
       - alert: OttlaNoScramUser
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="no_scram_user"}) > 0'
         for: 5m
         labels:
           severity: critical
         annotations:
-          description: 'A listener has SCRAM enabled, but the cluster has no credentials for its mechanisms. Add users with `kafka-configs` through another listener. If the cluster is still empty, you can instead reformat every controller with the same `--add-scram` options.'
+          description: 'A listener has SCRAM enabled, but no user has credentials for the listener''s SCRAM mechanisms. Add users with `kafka-configs` through another listener. If the cluster is still empty, you can instead reformat every controller with the same `--add-scram` options.'
       - alert: OttlaFormattedUsersMissing
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="add_scram_unused"}) > 0'
         for: 5m
         labels:
           severity: warning
         annotations:
-          description: '`--add-scram` takes effect only on the first controller that becomes active. That controller was formatted without these users. Add the users with `kafka-configs`. If they are not needed, the warning clears at the next restart.'
+          description: 'The controllers were formatted with different `--add-scram` options. Only the options of the first active controller take effect. Add the users with `kafka-configs`. If you do not need them, ignore the warning; it clears at the next restart.'
       - alert: OttlaMirrorLateRecords
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="mirror_late_records"}) > 0'
         for: 0m
         labels:
           severity: critical
         annotations:
-          description: 'A producer is still writing to the old cluster. Its records are missing from this cluster. Switch that producer to this cluster, and copy the records at the offsets listed by `ottla cluster-mirrors --describe`. Then use `--delete` to stop monitoring the source.'
+          description: 'A producer is still writing to the old cluster. Its records are missing from this cluster. Switch the producer to this cluster. Run `ottla cluster-mirrors --describe` to see the offsets of the missing records, and copy those records. Then delete the mirror with `--delete` to clear this alert.'
       - alert: OttlaMirrorFailed
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="mirror_failed"}) > 0'
         for: 0m
         labels:
           severity: warning
         annotations:
-          description: 'Mirroring cannot continue without skipping or dropping records, or the topic was deleted at the source. Run `ottla cluster-mirrors --describe --failed` to see what would be lost. Use `--recover` to accept the loss.'
+          description: 'The source topic was deleted, or records would be lost if mirroring continued, for example because the source''s log was truncated. Run `ottla cluster-mirrors --describe --failed` to see what would be lost. To accept the loss and resume mirroring, use `--recover`.'
       - alert: OttlaMirrorSourceSilent
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="mirror_source_silent"}) > 0'
         for: 5m
         labels:
           severity: warning
         annotations:
-          description: 'The source is down or unreachable, rejects the mirror''s credentials, or denies access to a topic. The mirror is falling behind. Fix the source; the mirror retries automatically. To change the mirror''s credentials, use `ottla cluster-mirrors --alter`. If the source is permanently lost, `--stop --force` makes the topics writable.'
+          description: 'The source is down or unreachable, rejects the mirror''s credentials, or denies access to a topic. The mirror is falling behind. Restore access to the source cluster; the mirror retries automatically. To change the mirror''s credentials, use `ottla cluster-mirrors --alter`. If the source is permanently lost, `--stop --force` makes the topics writable.'
       - alert: OttlaTierOtherOwner
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_other_owner"}) > 0'
         for: 0m
         labels:
           severity: critical
         annotations:
-          description: 'This cluster was just restored or is a copy of another cluster, or another cluster with the same ID has claimed the bucket. This cluster does not upload or delete anything, so its disks fill up. After a restore or recovery, wait; the message shows what is pending. Otherwise, stop one of the two clusters permanently. To keep this cluster, set `ottla.tier.take.over` to the generation in the message.'
+          description: 'Only one cluster, the owner, can write to a tiered storage bucket. This cluster is not the owner, so its records accumulate on local disks. This can happen after a restore, or when two clusters have the same cluster ID. After a restore or recovery, wait for this cluster to take over the bucket. If two clusters share the bucket, shut one down permanently. To force a takeover, set `ottla.tier.take.over` to the value that `/health/ready` shows the progress. If two clusters share the bucket, shut one down permanently. To make this cluster the owner, set `ottla.tier.take.over` to the generation number that `/health/ready` shows.'
       - alert: OttlaTierFails
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_fails"}) > 0'
         for: 5m
         labels:
           severity: warning
         annotations:
-          description: 'The bucket is unavailable or rejects the credentials. Old records cannot be read, and local data cannot be offloaded. See the message for the cause. If it suggests no remedy, check the bucket and the credentials; the broker retries automatically.'
+          description: 'The bucket is unavailable or rejects the credentials. Old records cannot be read, and local data cannot be offloaded. See `/health/ready` for the cause and any suggested remedy. Check the bucket and the credentials. The broker retries automatically.'
       - alert: OttlaTierUploadsLag
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_uploads_lag"}) > 0'
         for: 15m
         labels:
           severity: warning
         annotations:
-          description: 'Uploads are overdue by more than ten times `remote.log.manager.task.interval.ms`. The records remain on local disks and would be missing from a restore. This is normal for a while after you enable tiering on a topic with existing records. Otherwise, check the bucket, the network and `remote.log.manager.copy.max.bytes.per.second`.'
+          description: 'Uploads to tiered storage are more than ten upload intervals (`remote.log.manager.task.interval.ms`) late. The records exist only on local disks, so they cannot be restored from the bucket. Uploads normally lag for a while after you enable tiering on a topic with existing records. Otherwise, check the bucket, the network and `remote.log.manager.copy.max.bytes.per.second`.'
       - alert: OttlaTierRestorePointOld
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_restore_point_old"}) > 0'
         for: 5m
         labels:
           severity: warning
         annotations:
-          description: 'No restore point has been written for more than three times `ottla.tier.restore.point.interval.ms`. A restore from the bucket would miss later changes. Check the log of the live broker with the lowest ID to see why it cannot write to the bucket.'
+          description: 'The latest restore point (a metadata snapshot in the bucket) is more than three intervals (`ottla.tier.restore.point.interval.ms`) old. A restore from the bucket would miss later changes. Restore points are written by the live broker with the lowest ID. Check that broker''s log for the cause.'
       - alert: OttlaOrderOpen
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="order_open"}) > 0'
         for: 0m
         labels:
           severity: warning
         annotations:
-          description: 'The job started more than a day ago, but the records or the old keys are still stored on a broker or in tiered storage. Start the broker named in the message, or unregister it and destroy its disks. If the job is waiting for tiered storage, restore access to the bucket.'
+          description: 'An erasure, re-encryption or key rotation job has been running for more than a day. The affected records or old encryption keys are still on a broker or in tiered storage. If an erasure or encryption job is waiting for a broker, start that broker. If the broker will not return, unregister it and destroy its disks, which may still hold the data. If the job is waiting for tiered storage, restore access to the bucket.'
       - alert: OttlaMirrorIncomplete
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="mirror_incomplete"}) > 0'
         for: 5m
         labels:
           severity: warning
         annotations:
-          description: 'The topic, offset or ACL cannot be created on this cluster, or conflicts with one that already exists. The missing item blocks a cutover and would be unavailable after a failover. Run `ottla cluster-mirrors --describe` to list each item and its remedy. To skip an item, exclude it with `--alter`.'
+          description: 'The mirror could not copy a topic, offset or ACL because of an error or a conflict on this cluster. The missing item blocks a planned cutover, and would be lost in a failover. Run `ottla cluster-mirrors --describe` to see which topics, offsets or ACLs were not copied, and how to fix each one. To skip one, exclude it with `--alter`.'
       - alert: OttlaStateLimited
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="state_limited"}) > 0'
         for: 5m
         labels:
           severity: warning
         annotations:
-          description: 'The memory used for producers, groups or committed offsets has reached either the per-principal limit or the total limit. Both limits are derived from `ottla.memory.bytes`. New producers, groups or offsets are rejected with `POLICY_VIOLATION`; existing ones keep working. Check the log for the limit and the principal. Delete unused groups, fix any client that keeps creating producers, or increase `ottla.memory.bytes`.'
+          description: 'The broker has reached a memory limit for tracking producers, groups or committed offsets. It rejects new producers, groups or offsets with `POLICY_VIOLATION`; existing ones keep working. There is a limit per principal and a total limit. Both depend on `ottla.memory.bytes`. The broker''s log shows which memory limit was reached, and by which principal. To free memory, delete unused groups and make clients reuse their producer instances. To raise the limits, increase `ottla.memory.bytes`.'

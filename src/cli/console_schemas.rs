@@ -12,9 +12,7 @@ use super::read_text;
 use super::registry_access::{LOCAL_REGISTRY, is_registry_property, registry_of};
 use ottla_base::env::Env;
 use ottla_schemas::{JsonStyle, SchemaRef, SchemaType};
-use ottla_tools::records::{
-    KeyOrValue, PartSchema, RecordEncoder, RecordSchemas, RecordView, SchemaLoadFailure, id_in,
-};
+use ottla_tools::records::{KeyOrValue, PartSchema, RecordEncoder, RecordView, SchemaLoadFailure, SchemaLoader, id_in};
 use ottla_tools::remote_registry::{DraftReference, SchemaDraft};
 
 const STRING_SERIALIZER: &str = "org.apache.kafka.common.serialization.StringSerializer";
@@ -111,10 +109,10 @@ impl SchemaProperties<'_> {
         Ok(text.map(|text| SchemaDraft { schema_type: schema_type.name(), text, references, normalize }))
     }
 
-    fn schemas(&mut self, env: &Env) -> Result<RecordSchemas, String> {
+    fn schemas(&mut self, env: &Env) -> Result<SchemaLoader, String> {
         let properties: BTreeMap<_, _> = self.0.extract_if(.., |key, _| is_registry_property(key)).collect();
         let url = properties.get("schema.registry.url").map_or(LOCAL_REGISTRY, String::as_str);
-        Ok(RecordSchemas(Ok(Arc::new(registry_of(env, url, &properties)?))))
+        Ok(SchemaLoader(Ok(Arc::new(registry_of(env, url, &properties)?))))
     }
 
     fn switch(&mut self, name: &str, default: bool) -> bool {

@@ -14,7 +14,7 @@ use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 use ottla_client::{TopicInterest, Visible};
 use ottla_tools::records::{
-    Consumption, KeyForms, KeyLookup, LogPosition, RangePlan, RangeStart, RecordPrinter, RecordSchemas, RecordView,
+    Consumption, KeyForms, KeyLookup, LogPosition, RangePlan, RangeStart, RecordPrinter, RecordView, SchemaLoader,
     StopRequest,
 };
 
@@ -79,7 +79,7 @@ impl GetArgs {
         let all = counted(found.partition_count, "partition");
         let Some((partition, offset)) = found.position else {
             let hint = match &schemas {
-                Some(RecordSchemas(Err(_))) if !self.hex => " If the keys have a schema, specify --registry-url.",
+                Some(SchemaLoader(Err(_))) if !self.hex => " If the keys have a schema, specify --registry-url.",
                 _ => "",
             };
             print_error(&format!("The key is not in topic {} (searched {all}).{hint}", self.topic));
@@ -117,7 +117,7 @@ impl GetArgs {
         Ok(ExitCode::SUCCESS)
     }
 
-    async fn key_forms(&self, schemas: Option<&RecordSchemas>) -> Result<KeyForms, String> {
+    async fn key_forms(&self, schemas: Option<&SchemaLoader>) -> Result<KeyForms, String> {
         let mut forms = KeyForms::default();
         if self.hex {
             forms.stored.insert(from_hex(&self.key).ok_or("--hex: the key is not valid hexadecimal")?);

@@ -20,7 +20,7 @@ use ottla_config::{HttpAddress, JavaOptions};
 use ottla_security::Secret;
 use ottla_security::acl::Operation;
 use ottla_security::web_access::WebAccess;
-use ottla_tools::records::RecordSchemas;
+use ottla_tools::records::SchemaLoader;
 use ottla_tools::remote_registry::{RemoteRegistry, basic_login, bearer_login};
 
 pub(super) const LOCAL_REGISTRY: &str = "http://localhost:8081";
@@ -100,7 +100,7 @@ pub(super) struct RecordRegistryArgs {
 
 impl RecordRegistryArgs {
     /// Fails for a registry that is configured wrongly. One that is merely unknown fails when a schema is needed.
-    pub(super) async fn schemas(&self, args: &ClientArgs, client: &KafkaClient) -> Result<RecordSchemas, String> {
+    pub(super) async fn schemas(&self, args: &ClientArgs, client: &KafkaClient) -> Result<SchemaLoader, String> {
         let properties = args.properties()?;
         let url = match self.registry_url.as_deref().or(properties.get(URL_KEY)) {
             Some(url) => url.to_owned(),
@@ -110,16 +110,16 @@ impl RecordRegistryArgs {
                 let Some(url) = built_in_registry(client, is_encrypted).await else {
                     let why =
                         format!("no schema registry is known; use --registry-url, or set {URL_KEY} in the profile");
-                    return Ok(RecordSchemas(Err(why)));
+                    return Ok(SchemaLoader(Err(why)));
                 };
                 if is_encrypted && url.starts_with("http:") {
                     // Nobody has asked for the credentials of a TLS profile to be sent in the clear.
-                    return Ok(RecordSchemas(Ok(Arc::new(registry_of(client.env(), &url, &BTreeMap::new())?))));
+                    return Ok(SchemaLoader(Ok(Arc::new(registry_of(client.env(), &url, &BTreeMap::new())?))));
                 }
                 url
             }
         };
-        Ok(RecordSchemas(Ok(Arc::new(registry_by(client.env(), &url, properties)?))))
+        Ok(SchemaLoader(Ok(Arc::new(registry_by(client.env(), &url, properties)?))))
     }
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::filter::{KeyOrValue, RecordCondition};
 use super::record::ShownRecord;
-use super::record_schemas::{LoadedSchema, RecordSchemas, SchemaLoadFailure};
+use super::schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader};
 use ottla_base::env::Env;
 use ottla_schemas::{Framed, JsonStyle, SchemaRef};
 
@@ -39,13 +39,13 @@ pub struct RecordView {
 /// The key or the value of the current record.
 #[derive(Default)]
 pub(super) struct ViewedPart {
-    pub state: PartState,
+    pub state: DecodingState,
     /// Valid if the state is `Decoded`.
     pub json: String,
 }
 
 #[derive(Default)]
-pub(super) enum PartState {
+pub(super) enum DecodingState {
     #[default]
     Unread,
     /// It is null, or names no schema.
@@ -57,7 +57,7 @@ pub(super) enum PartState {
 
 impl RecordView {
     /// A view that prints and passes everything as it is. `warn` is told once about each schema whose records fail.
-    pub fn new(env: &Env, schemas: RecordSchemas, warn: fn(&str)) -> RecordView {
+    pub fn new(env: &Env, schemas: SchemaLoader, warn: fn(&str)) -> RecordView {
         let (queries, mut asked) = mpsc::channel::<SchemaQuery>(1);
         let has_registry = schemas.0.is_ok();
         env.spawn(async move {
@@ -80,7 +80,7 @@ impl RecordView {
 
     /// Makes `record` the current one, and returns whether it matches. If so, the parts to be printed are read.
     pub(super) fn accept(&mut self, record: &ShownRecord<'_>) -> Result<bool, String> {
-        self.parts.iter_mut().for_each(|part| part.state = PartState::Unread);
+        self.parts.iter_mut().for_each(|part| part.state = DecodingState::Unread);
         for at in 0..self.conditions.len() {
             let bytes = match self.conditions[at].part() {
                 Some(part) => self.read(record, part).map(|()| self.bytes(record, part))?,
@@ -101,13 +101,13 @@ impl RecordView {
     /// The JSON of a part of the current record that was deserialized, or else its bytes.
     pub(super) fn bytes<'a>(&'a self, record: &ShownRecord<'a>, part: KeyOrValue) -> Option<&'a [u8]> {
         match &self.parts[part as usize] {
-            ViewedPart { state: PartState::Decoded(..), json } => Some(json.as_bytes()),
+            ViewedPart { state: DecodingState::Decoded(..), json } => Some(json.as_bytes()),
             _ => record.part(part),
         }
     }
 
     fn read(&mut self, record: &ShownRecord<'_>, part: KeyOrValue) -> Result<(), String> {
-        if !matches!(self.parts[part as usize].state, PartState::Unread) {
+        if !matches!(self.parts[part as usize].state, DecodingState::Unread) {
             return Ok(());
         }
         let header = record.headers.iter().rfind(|header| header.key == Framed::HEADERS[part as usize]);
@@ -115,7 +115,7 @@ impl RecordView {
         let data = record.part(part).filter(|data| header.is_some() || matches!(data.first(), Some(0 | 1)));
         let framed = data.and_then(|data| Framed::parse(data, header).ok());
         let Some(framed) = framed.filter(|framed| !matches!(framed.schema, SchemaRef::Id(..=0))) else {
-            self.parts[part as usize].state = PartState::Plain;
+            self.parts[part as usize].state = DecodingState::Plain;
             return Ok(());
         };
         let schema = self.schema(record.topic, part, framed.schema);
@@ -124,16 +124,16 @@ impl RecordView {
         let is_deliberate = framed.is_deliberate();
         let state = match schema.map(|schema| (schema.decode(self.style, &framed, json), schema)) {
             Ok((Ok(indexes), schema)) if is_deliberate || schema.is_whole(self.style, &framed, json) => {
-                PartState::Decoded(schema, indexes)
+                DecodingState::Decoded(schema, indexes)
             }
             Err(SchemaLoadFailure::Registry(why)) if is_deliberate || self.has_registry => return Err(why),
             Ok((Err(why), schema)) if is_deliberate => {
-                PartState::Failed(format!("the data does not match schema {}: {why}", schema.id))
+                DecodingState::Failed(format!("the data does not match schema {}: {why}", schema.id))
             }
-            Err(SchemaLoadFailure::Unusable(why)) if is_deliberate => PartState::Failed(why),
-            _ => PartState::Plain,
+            Err(SchemaLoadFailure::Unusable(why)) if is_deliberate => DecodingState::Failed(why),
+            _ => DecodingState::Plain,
         };
-        if let PartState::Failed(why) = &state
+        if let DecodingState::Failed(why) = &state
             && self.warned.len() < WARNINGS_MAX
             && self.warned.insert((part, framed.schema))
         {

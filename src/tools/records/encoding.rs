@@ -11,7 +11,7 @@ use bytes::Bytes;
 use super::filter::KeyOrValue;
 use super::json_line::PartNote;
 use super::record::OutgoingRecord;
-use super::record_schemas::{LoadedSchema, RecordSchemas};
+use super::schema_loader::{LoadedSchema, SchemaLoader};
 use ottla_schemas::json::Json;
 use ottla_schemas::{Framed, JsonStyle, SchemaRef};
 
@@ -19,7 +19,7 @@ const KNOWN_MAX: usize = 1000;
 
 /// Serializes the records of one topic.
 pub struct RecordEncoder {
-    schemas: RecordSchemas,
+    schemas: SchemaLoader,
     topic: String,
     style: JsonStyle,
     /// Of the key and of the value. A part without one is stored as it is, unless its line names a schema.
@@ -38,7 +38,7 @@ pub struct PartSchema {
 }
 
 impl RecordEncoder {
-    pub fn new(schemas: RecordSchemas, topic: &str, style: JsonStyle) -> RecordEncoder {
+    pub fn new(schemas: SchemaLoader, topic: &str, style: JsonStyle) -> RecordEncoder {
         RecordEncoder { schemas, topic: topic.to_owned(), style, parts: [None, None], known: BTreeMap::new() }
     }
 

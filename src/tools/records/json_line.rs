@@ -17,7 +17,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
-use super::decoding::{PartState, RecordView};
+use super::decoding::{DecodingState, RecordView};
 use super::filter::KeyOrValue;
 use super::json_text::{is_json, tokens};
 use super::record::{OutgoingRecord, ShownRecord};
@@ -148,12 +148,12 @@ fn note(name: &str, [plain, encoded]: [Option<&str>; 2], of_schema: &[Option<&st
 }
 
 /// Data without a schema is nested too if it is a JSON object or array.
-fn write_decoded(out: &mut Vec<u8>, opening: &[u8], bytes: Option<&[u8]>, state: &PartState) {
+fn write_decoded(out: &mut Vec<u8>, opening: &[u8], bytes: Option<&[u8]>, state: &DecodingState) {
     let text = bytes.and_then(|bytes| str::from_utf8(bytes).ok());
     let begin =
         |out: &mut Vec<u8>, suffix: &[u8]| [opening, suffix, b"\":"].iter().for_each(|it| out.extend_from_slice(it));
     match (state, text) {
-        (PartState::Decoded(schema, indexes), Some(json)) => {
+        (DecodingState::Decoded(schema, indexes), Some(json)) => {
             begin(out, b"");
             write_json(out, json);
             begin(out, b"_schema_id");
@@ -166,7 +166,7 @@ fn write_decoded(out: &mut Vec<u8>, opening: &[u8], bytes: Option<&[u8]>, state:
                 write_string(out, &schema.parsed.record_name(indexes).unwrap_or_default());
             }
         }
-        (PartState::Failed(why), _) => {
+        (DecodingState::Failed(why), _) => {
             write_field(out, opening, bytes);
             begin(out, b"_error");
             write_string(out, why);

@@ -4,7 +4,7 @@
 //! ```text
 //!  producing   input_lines ─> line_format, kafka_lines, json_line ─> encoding, input_checks ─> producer
 //!  consuming   ranges, latest, lookup ─> the client's readers ─> printer ─> decoding, filter ─> layout, json_line
-//!  schemas     record_schemas loads them for encoding and decoding
+//!  schemas     schema_loader loads them for encoding and decoding
 //! ```
 
 mod consuming;
@@ -27,7 +27,7 @@ mod producer;
 mod producing;
 mod ranges;
 mod record;
-mod record_schemas;
+mod schema_loader;
 mod stop;
 
 pub use consuming::{ConsumeEnd, Consumption};
@@ -48,5 +48,5 @@ pub use producer::{ProduceFailure, RefusalReport, TopicProducer, created_topic};
 pub use producing::{LineHandling, produce_lines};
 pub use ranges::{RangePlan, RangeStart};
 pub use record::{OutgoingRecord, ShownRecord};
-pub use record_schemas::{LoadedSchema, RecordSchemas, SchemaLoadFailure, id_in};
+pub use schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader, id_in};
 pub use stop::StopRequest;

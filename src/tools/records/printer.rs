@@ -3,7 +3,7 @@
 use std::io::{self, ErrorKind, Write};
 use std::ops::ControlFlow;
 
-use super::decoding::{PartState, RecordView};
+use super::decoding::{DecodingState, RecordView};
 use super::filter::KeyOrValue;
 use super::json_line::write_viewed_line;
 use super::layout::LineLayout;
@@ -134,9 +134,11 @@ impl RecordPrinter {
             // Confluent's tools fail on what they cannot deserialize.
             let (viewed, is_strict) = (&mut view.parts[part as usize], view.style == JsonStyle::Exact);
             match (&viewed.state, &self.id_separator) {
-                (PartState::Decoded(schema, _), Some(separator)) => viewed.json += &format!("{separator}{}", schema.id),
-                (PartState::Failed(why), _) if is_strict => return Err(why.clone()),
-                (PartState::Plain, _) if is_strict => {
+                (DecodingState::Decoded(schema, _), Some(separator)) => {
+                    viewed.json += &format!("{separator}{}", schema.id)
+                }
+                (DecodingState::Failed(why), _) if is_strict => return Err(why.clone()),
+                (DecodingState::Plain, _) if is_strict => {
                     return Err(format!("Unknown magic byte! The {} has no schema ID", part.name()));
                 }
                 _ => {}

@@ -22,7 +22,7 @@ const STEPS_MAX: u64 = 10 * WorkBudget::STEPS_DEFAULT;
 
 /// A registry, or the reason why none is known. That reason is an error only when a schema is needed.
 #[derive(Clone)]
-pub struct RecordSchemas(pub Result<Arc<RemoteRegistry>, String>);
+pub struct SchemaLoader(pub Result<Arc<RemoteRegistry>, String>);
 
 /// A schema that is ready for records.
 pub struct LoadedSchema {
@@ -65,7 +65,7 @@ impl From<SchemaLoadFailure> for String {
     }
 }
 
-impl RecordSchemas {
+impl SchemaLoader {
     pub fn registry(&self) -> Result<&RemoteRegistry, SchemaLoadFailure> {
         self.0.as_deref().map_err(|why| SchemaLoadFailure::Registry(why.clone()))
     }
