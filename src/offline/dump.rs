@@ -119,8 +119,7 @@ impl Dump<'_> {
         self.line(
             || {
                 format!(
-                    "Dumping {}-{partition} (topic id {}, storage ID {} in directory {}) logStartOffset: {} \
-                     logEndOffset: {} bytes: {}",
+                    "Dumping {}-{partition} (topic id {}, log {} in {}) logStartOffset: {} logEndOffset: {} bytes: {}",
                     log.topic,
                     state.id.topic,
                     log.number,
@@ -272,9 +271,8 @@ impl Dump<'_> {
                 let (committed, purged, snapshot) =
                     (index(stored.committed), index(stored.purged), index(stored.snapshot));
                 format!(
-                    "Metadata of cluster {}: Raft vote: {vote}; voters: [{}]; last committed entry: {committed}; last \
-                     deleted entry: {purged}; last entry in snapshot: {snapshot}; controller epoch: {}; next offset: \
-                     {}",
+                    "Metadata of cluster {}: vote {vote}; voters [{}]; committed {committed}, purged {purged}, \
+                     snapshot {snapshot}; controller epoch {}, next offset {}",
                     stored.image.cluster_id,
                     voters.join(", "),
                     stored.image.index.controller_epoch,
@@ -321,8 +319,8 @@ impl Dump<'_> {
                     || {
                         let count = records.len();
                         format!(
-                            "entry {index} term {term}: {count} metadata records (base offset: {next}, controller \
-                             epoch: {epoch}, timestamp: {wall_ms}){fate}"
+                            "entry {index} term {term}: {count} records from offset {next} in controller epoch {epoch} \
+                             at {wall_ms}{fate}"
                         )
                     },
                     || {
