@@ -197,7 +197,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'The node restarts automatically to rebuild the damaged index. The rebuild needs free disk space. If it fails, the affected replicas must be replicated again, and they stay offline while there is no leader to copy from. Free up disk space, or start the brokers that host the other replicas. See "Damaged index" in docs/operate/disk-faults.md.'
+          description: 'The node restarts automatically to rebuild the damaged index. The rebuild needs free disk space. A replica that has lost its log stays offline until another broker leads the partition. Free up disk space, or start the brokers that host the other replicas. See "Damaged index" in docs/operate/disk-faults.md.'
       - alert: OttlaReplicaDamaged
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="replica_damaged"}) > 0'
         for: 10m
@@ -267,7 +267,7 @@ groups:
         labels:
           severity: critical
         annotations:
-          description: 'Only one cluster, the owner, can write to a tiered storage bucket. This cluster is not the owner, so its records accumulate on local disks. This can happen after a restore, or when two clusters have the same cluster ID. After a restore or recovery, wait for this cluster to take over the bucket. If two clusters share the bucket, shut one down permanently. To force a takeover, set `ottla.tier.take.over` to the value that `/health/ready` shows the progress. If two clusters share the bucket, shut one down permanently. To make this cluster the owner, set `ottla.tier.take.over` to the generation number that `/health/ready` shows.'
+          description: 'Only one cluster, the owner, can write to a tiered storage bucket. This cluster is not the owner, so its records accumulate on local disks. This can happen after a restore, or when two clusters have the same cluster ID. After a restore or recovery, wait for this cluster to take over the bucket. `/health/ready` shows the progress. If two clusters share the bucket, shut one down permanently. To make this cluster the owner, set `ottla.tier.take.over` to the generation number that `/health/ready` shows.'
       - alert: OttlaTierFails
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="tier_fails"}) > 0'
         for: 5m

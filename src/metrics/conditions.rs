@@ -113,9 +113,8 @@ impl Condition {
         text: "the index of a data directory is damaged",
         sessions_unlogged: 0,
         alert: ("OttlaIndexDamaged", "1m", "critical"),
-        cause: "The node restarts automatically to rebuild the damaged index. The rebuild needs free disk space. If it \
-                fails, the affected replicas must be replicated again, and they stay offline while there is no leader \
-                to copy from",
+        cause: "The node restarts automatically to rebuild the damaged index. The rebuild needs free disk space. A \
+                replica that has lost its log stays offline until another broker leads the partition",
         solution: "Free up disk space, or start the brokers that host the other replicas. See \"Damaged index\" in \
                    docs/operate/disk-faults.md",
     };
@@ -206,11 +205,9 @@ impl Condition {
         cause: "Only one cluster, the owner, can write to a tiered storage bucket. This cluster is not the owner, so \
                 its records accumulate on local disks. This can happen after a restore, or when two clusters have the \
                 same cluster ID",
-        solution: "After a restore or recovery, wait for this cluster to take over the bucket. If two clusters share \
-                   the bucket, shut one down permanently. To force a takeover, set `ottla.tier.take.over` to the value \
-                   that `/health/ready` shows the progress. If two clusters share the bucket, shut one down \
-                   permanently. To make this cluster the owner, set `ottla.tier.take.over` to the generation number \
-                   that `/health/ready` shows",
+        solution: "After a restore or recovery, wait for this cluster to take over the bucket. `/health/ready` shows \
+                   the progress. If two clusters share the bucket, shut one down permanently. To make this cluster the \
+                   owner, set `ottla.tier.take.over` to the generation number that `/health/ready` shows",
     };
     pub const TIER_FAILS: Condition = Condition {
         name: "tier_fails",
