@@ -98,7 +98,7 @@ fn print_mirror(mirror: &MirrorFacts, detail: MirrorDetail) {
     say("", &format!("Mirror {name} of cluster {source_cluster_id} at {bootstrap_servers}: {states}"));
     say("", &format!("{}. {}", words::syncing(mirror), words::started(mirror)));
     if let Some(notice) = mirror.sync.as_ref().and_then(|sync| sync.stop_waits_for.as_ref()) {
-        say("", &format!("The cutover is waiting for {}", words::notice(notice)));
+        say("", &format!("The cutover is waiting: {}", words::notice(notice)));
     }
     if !mirror.topics.is_empty() {
         print_line("");

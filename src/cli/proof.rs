@@ -123,9 +123,9 @@ impl ProofRequest<'_> {
         print_line(match is_proved {
             false => "NOT PROVED",
             true if proofs().all(|it| it.opened == 0) => {
-                "Erasure proved: the topic's encryption keys were destroyed, so its batches cannot be read"
+                "proved: the topic's encryption keys were destroyed, so its batches cannot be read"
             }
-            true => "Erasure proved: nothing that was erased remains in the checked data",
+            true => "proved: nothing that was erased remains in the checked data",
         });
         code
     }

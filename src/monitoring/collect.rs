@@ -177,7 +177,7 @@ impl Collector {
         }
         for path in partitions.log_dirs().full() {
             lines += &format!(
-                "records are refused (produce requests fail): the disk that holds {} is nearly full\n",
+                "records are refused: the disk that holds {} is nearly full, so produce requests fail\n",
                 path.display()
             );
         }

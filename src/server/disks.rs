@@ -293,9 +293,10 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
         });
         let store = store.map_err(|failure| {
             format!(
-                "cannot read this node's metadata in {}: {failure}. Nothing was changed. Restore the damaged file, or \
-                 run `ottla restore` with a backup. If the other controllers are healthy and up to date, you can \
-                 instead empty and reformat this directory. {UNCLEAN_START}",
+                "cannot read this node's metadata in {}: {failure}. Starting without it would lose topics, settings \
+                 and quorum votes. Nothing was changed. Restore the damaged file, or run `ottla restore` with a \
+                 backup. If the other controllers are healthy and up to date, you can instead \
+                 empty and reformat this directory. {UNCLEAN_START}",
                 path.display()
             )
         });

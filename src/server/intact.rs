@@ -34,7 +34,7 @@ fn stale(stored: &[DirRegistration]) -> Option<String> {
     let stale = stored.iter().find(is_stale)?;
     let path = stale.path.display();
     Some(format!(
-        "{path} is older than the other data directories and is missing recently acknowledged records. If it was \
+        "{path} is older than the other data directories and may be missing acknowledged records. If it was \
          restored from an old copy, restore the latest copy instead."
     ))
 }

@@ -124,8 +124,8 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
             let (here, there) = (topic.partitions.len(), taken.stops.len());
             return Err(invalid(format!(
                 "{name} has {here} partitions on this cluster, but had {there} on the source at cutover. To skip the \
-                 topic, use --exclude. To copy it from scratch, back it up and delete it on this cluster, then run the \
-                 command again"
+                 topic, use --exclude. To copy it from scratch, back it up, delete it on this cluster, and then \
+                 mirror it with --start"
             )));
         }
         _ => {}

@@ -246,8 +246,8 @@ impl MirrorRound<'_> {
         if let [(first, _), others @ ..] = &self.closed(None)[..] {
             let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
             return Err(invalid(format!(
-                "the mirror is still copying {first}{more}. Stop mirroring first: run this command with --stop \
-                 instead, adding --force if necessary"
+                "the mirror is still copying {first}{more}. First cut over with --stop. If the source is permanently \
+                 lost, use --stop --force, which skips the records that have not been copied"
             )));
         }
         let image = self.round.image();

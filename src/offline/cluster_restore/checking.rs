@@ -49,9 +49,8 @@ pub(super) async fn check_packs(env: &Env, packs: &Packs, image: &ClusterImage) 
     if !needed.missing.is_empty() {
         return Err(format!(
             "the bucket is missing {} with records of {}. Restore the objects, unless an erasure job deleted them. \
-             Alternatively, use --skip-topic to restore an affected topic without its records. In a tiered topic, \
-             missing objects leave an offset gap that blocks consumers until you advance the log start offset past the \
-             gap",
+             You can also restore a tiered topic with the gap: its consumers stop there until you delete the records \
+             up to the end of the gap. Alternatively, --skip-topic restores a topic empty, which loses all its records",
             counted(needed.missing.len(), "data object"),
             Vec::from_iter(needed.topics).join(", ")
         ));
