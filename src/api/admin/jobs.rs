@@ -112,7 +112,7 @@ pub(super) async fn led_ends(ctx: &Context, asked: LedEndsInquiry) -> Result<Vec
         return Err(ErrorCode::TopicAuthorizationFailed.into());
     }
     let hosted = ctx.services.partitions.of_topic(topic.id).into_iter();
-    let led = hosted.filter_map(|partition| Some((partition.index(), partition.end_for_job()?)));
+    let led = hosted.filter_map(|partition| Some((partition.index(), partition.end_for_order()?)));
     Ok(led.map(|(partition, (end, epoch))| JobEnd { partition, end, epoch }).collect())
 }
 

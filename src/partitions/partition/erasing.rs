@@ -88,7 +88,7 @@ impl Partition {
     }
 
     /// Of a leader: the log end and the epoch that tell the records so far from all later ones.
-    pub fn end_for_job(&self) -> Option<(Offset, LeaderEpoch)> {
+    pub fn end_for_order(&self) -> Option<(Offset, LeaderEpoch)> {
         let core = self.core.lock();
         let (log, own) = (core.log.as_ref()?, core.leading().ok()?);
         // The batches of a mirror have the epochs of its source.

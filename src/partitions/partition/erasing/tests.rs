@@ -33,7 +33,7 @@ fn erase_a(leader: &Partition) -> Jobs {
         topic: ID.topic,
         topic_name: "t".into(),
         hashes: [key_hash(3, b"a")].into(),
-        ends: vec![leader.end_for_job().unwrap()],
+        ends: vec![leader.end_for_order().unwrap()],
         brokers: Vec::new(),
     };
     ClusterImage::default().replay(&[MetadataRecord::Order(JobChange::Given(Arc::new(job)))]).orders
