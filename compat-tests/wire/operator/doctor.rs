@@ -71,7 +71,7 @@ fn a_listener_with_tls_and_sasl_is_probed_with_a_properties_file() {
         (output.status.code(), text(&output.stdout) + &text(&output.stderr))
     };
     let (_, said) = doctor("secret");
-    assert!(said.contains("  ok      Idempotent producer") && said.contains("; 0 of "), "{said}");
+    assert!(said.contains("  ok      Idempotent producer") && said.contains("Checks failed: 0 of "), "{said}");
     let (code, said) = doctor("wrong");
     assert!(code == Some(2) && said.contains("login failed"), "{said}");
     assert_eq!(run(&["doctor", &address]).status.code(), Some(2), "plaintext");
