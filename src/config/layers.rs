@@ -656,8 +656,8 @@ mod tests {
         assert_eq!(config.broker().log_dirs, ["/var/lib/kafka"]);
         assert_eq!(config.broker().broker_id, 1);
         assert!(config.is_set("offsets.topic.replication.factor"));
-        let line = "`num.network.threads` (set on line 11 of server.properties) has no effect: all work runs on a \
-                    shared thread pool";
+        let line = "`num.network.threads` (set on line 11 of server.properties) has no effect: Ottla has one \
+                    shared thread pool instead of Kafka's separate pools";
         assert!(warnings.iter().any(|warning| warning == line), "{warnings:?}");
         let voters = "controller.quorum.voters=1@localhost:9093";
         let image = SHIPPED.replace("controller.quorum.bootstrap.servers=localhost:9093", voters);

@@ -125,7 +125,7 @@ mod tests {
     fn a_line_says_what_matters() {
         let text = configuration_markdown();
         let threads = "| `num.io.threads` | int | `8` | [1,...] | cluster | The number of request handler threads. \
-                       *No effect: all work runs on a shared thread pool.* |";
+                       *No effect: Ottla has one shared thread pool instead of Kafka's separate pools.* |";
         assert!(text.contains(threads));
         let retention = "| `retention.ms` | long | `604800000` | [-1,...] | `log.retention.ms`, \
                          `log.retention.minutes`, `log.retention.hours` |";
