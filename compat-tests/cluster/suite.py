@@ -51,7 +51,7 @@ def main():
         plain.stop()
         for ledger, exactly_once in ((idempotent, True), (plain, False)):
             with report.check(f"acknowledged-{ledger.topic}"):
-                load.verify(cluster.bootstrap, ledger, exactly_once)
+                load.verify(cluster.bootstrap, ledger, exactly_once, ordered=exactly_once)
             report.figure(f"acknowledged-{ledger.topic}", ledger.acked_total, "records")
         with report.check("stop-all-at-once"):
             stop_all(cluster, report)
