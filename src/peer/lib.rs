@@ -37,7 +37,7 @@ use tokio::time::Instant;
 
 use ottla_base::env::{BoxFuture, Duplex, Env};
 use ottla_security::listeners::OutgoingSecurity;
-use ottla_wire::frame::{FrameBuffer, SIZE_BYTES};
+use ottla_wire::frame::{FrameBuffer, FrameRefused, SIZE_BYTES};
 use ottla_wire::header::{self, RequestHead};
 use ottla_wire::{bridge, guard, schema};
 
@@ -66,6 +66,9 @@ impl fmt::Display for Address {
         }
     }
 }
+
+/// Marks the failure of a connection to a web server. [`PeerFailed`] is exported, and holds only text.
+pub const HTTP_PORT: &str = "this port serves HTTP, not the Kafka protocol";
 
 /// Why a request has no response, in a sentence for the log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -425,9 +428,16 @@ async fn write(writer: &mut WriteHalf<Box<dyn Duplex>>, outgoing: &mut BytesMut)
     writer.write_buf(outgoing).await.map(|_| false)
 }
 
+fn invalid_response(FrameRefused { size }: FrameRefused) -> String {
+    match &size.to_be_bytes() {
+        b"HTTP" => HTTP_PORT.to_owned(),
+        _ => format!("response size {size} is invalid or too large"),
+    }
+}
+
 /// Completes the requests whose responses have arrived.
 fn receive(incoming: &mut FrameBuffer, in_flight: &mut VecDeque<InFlight>) -> Result<(), String> {
-    while let Some(frame) = incoming.take(RESPONSE_BYTES_MAX).map_err(|refused| refused.to_string())? {
+    while let Some(frame) = incoming.take(RESPONSE_BYTES_MAX).map_err(invalid_response)? {
         let call = in_flight.front().ok_or("received a response with no request in flight")?;
         let parsed = header::parse_response(&frame, call.api_key, call.version);
         let (correlation_id, body) = parsed.map_err(|malformed| format!("malformed response header: {malformed}"))?;

@@ -9,7 +9,7 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{LoginSigner, decode, encode, tokens};
+use super::{LoginSigner, decode, encode, invalid_response, tokens};
 use ottla_base::env::{Duplex, Env};
 use ottla_security::bearer;
 use ottla_security::listeners::{Credentials, Login};
@@ -134,7 +134,9 @@ impl LoginConnection<'_> {
         self.stream.flush().await?;
         let mut incoming = FrameBuffer::new();
         loop {
-            if let Some(frame) = incoming.take(ANSWER_BYTES_MAX).map_err(|refused| malformed(refused.to_string()))? {
+            if let Some(frame) =
+                incoming.take(ANSWER_BYTES_MAX).map_err(|refused| malformed(invalid_response(refused)))?
+            {
                 let parsed = header::parse_response(&frame, Q::KEY, version);
                 let (_, body) = parsed.map_err(|why| malformed(why.to_string()))?;
                 return decode::<Q>(version, body).map_err(malformed);

@@ -14,7 +14,7 @@ use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper::http::request::Builder;
 use hyper::http::uri::Authority;
-use hyper::{Method, Request, Response, StatusCode, Uri, header};
+use hyper::{Request, Response, StatusCode, Uri, header};
 use hyper_util::rt::TokioIo;
 use percent_encoding::percent_decode_str;
 use url::Url;
@@ -24,6 +24,8 @@ use ottla_config::Proxy;
 use ottla_security::Secret;
 use ottla_security::tls::TlsClient;
 use ottla_security::web_access::WebAccess;
+
+pub use hyper::Method;
 
 /// The largest document that is taken. A Secret of Kubernetes has up to 1 MiB, and comes in base64.
 const BYTES_MAX: usize = 4 << 20;
@@ -62,7 +64,7 @@ fn lasting(why: impl Display) -> WebFailure {
 /// The body of the answer. Failures that may pass are tried again, as `access` says.
 pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<Bytes, String> {
     let (deadline, mut pause) = (env.now() + access.backoff_max, access.backoff);
-    let exchange = Exchange { env, access, request, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
+    let exchange = Exchange { env, access, request, method: None, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
     loop {
         match Box::pin(exchange.follow()).await.and_then(judged) {
             Ok(body) => return Ok(body),
@@ -75,7 +77,17 @@ pub async fn send(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Re
 
 /// The status and the body of the answer, also of a refusal. The `form` of the request is JSON. One attempt is made.
 pub async fn send_json(env: &Env, access: &WebAccess, request: &WebRequest<'_>) -> Result<(u16, Bytes), String> {
-    let exchange = Exchange { env, access, request, form_type: "application/json", bytes_max: JSON_BYTES_MAX };
+    send_json_as(env, access, None, request).await
+}
+
+/// As [`send_json`], with another `method` than GET or POST.
+pub async fn send_json_as(
+    env: &Env,
+    access: &WebAccess,
+    method: Option<Method>,
+    request: &WebRequest<'_>,
+) -> Result<(u16, Bytes), String> {
+    let exchange = Exchange { env, access, request, method, form_type: "application/json", bytes_max: JSON_BYTES_MAX };
     let answer = Box::pin(exchange.follow()).await.map_err(|failure| failure.why)?;
     Ok((answer.status().as_u16(), answer.into_body()))
 }
@@ -83,7 +95,7 @@ pub async fn send_json(env: &Env, access: &WebAccess, request: &WebRequest<'_>) 
 /// A connection to the server of `url`, for requests of the caller's own. Only `https:` goes through the proxy.
 pub async fn connect(env: &Env, access: &WebAccess, url: &str) -> Result<Box<dyn Duplex>, String> {
     let request = &WebRequest { url, ..WebRequest::default() };
-    let exchange = Exchange { env, access, request, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
+    let exchange = Exchange { env, access, request, method: None, form_type: FORM_TYPE, bytes_max: BYTES_MAX };
     exchange.connect().await.map_err(|failure| failure.why)
 }
 
@@ -92,6 +104,8 @@ struct Exchange<'a> {
     env: &'a Env,
     access: &'a WebAccess,
     request: &'a WebRequest<'a>,
+    /// `None`: POST for a request with a body, and otherwise GET.
+    method: Option<Method>,
     form_type: &'static str,
     bytes_max: usize,
 }
@@ -107,8 +121,9 @@ impl Exchange<'_> {
                     return Ok(answer);
                 };
                 let next = WebTarget::of(&target.joined(location))?;
-                let has_credentials = self.request.authorization.is_some() || self.request.form.is_some();
-                if (target.is_encrypted && !next.is_encrypted) || (has_credentials && next.host != target.host) {
+                let is_private =
+                    self.request.authorization.is_some() || self.request.form.is_some() || self.method.is_some();
+                if (target.is_encrypted && !next.is_encrypted) || (is_private && next.host != target.host) {
                     return Err(lasting(format!("insecure redirect to {} was not followed", next.uri)));
                 }
                 target = next;
@@ -159,6 +174,9 @@ impl Exchange<'_> {
         }
         if self.request.form.is_some() {
             request = request.method(Method::POST).header(header::CONTENT_TYPE, self.form_type);
+        }
+        if let Some(method) = &self.method {
+            request = request.method(method);
         }
         let (head, body) = self.ask(stream, request, self.request.form.unwrap_or_default()).await?.into_parts();
         let body = Limited::new(body, self.bytes_max).collect().await.map_err(passing)?;
