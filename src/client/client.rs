@@ -108,10 +108,11 @@ impl KafkaClient {
         request: &Q,
         read: impl FnOnce(Q::Response) -> Result<T, Refusal>,
     ) -> Result<T, ClientError> {
-        let broker = self.routes.find(to, self.request_timeout).await?;
+        let broker = self.routes.find(to, self.request_timeout).await.inspect_err(|error| self.note_error(error))?;
         let response = self.negotiator.send(&broker, versions.into(), request, self.request_timeout).await;
         let refused = |refusal| ClientError::Refused { broker, api: Q::KEY, refusal };
         response.and_then(|response| read(response).map_err(refused)).inspect_err(|error| {
+            self.note_error(error);
             if is_retriable(error.code()) {
                 self.routes.invalidate(to, error);
             }

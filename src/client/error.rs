@@ -54,6 +54,13 @@ pub enum ClientError {
     TimedOut { after: Duration, last: Box<ClientError> },
 }
 
+/// The latest errors of a client and its clones.
+#[derive(Default)]
+pub(crate) struct RecentErrors {
+    pub denial: Option<ClientError>,
+    pub retriable: Option<ClientError>,
+}
+
 impl Refusal {
     /// Refuses every code but 0.
     pub fn check(code: i16, subject: impl fmt::Display) -> Result<(), Refusal> {

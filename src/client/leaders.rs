@@ -90,7 +90,12 @@ impl KafkaClient {
     ) -> (BTreeMap<BrokerAddress, Vec<PartitionName>>, Vec<(PartitionName, Result<T, ClientError>)>) {
         let (mut led, mut failed) = (BTreeMap::<_, Vec<_>>::new(), Vec::new());
         for name in partitions {
-            match self.routes.find(name.leader(), self.request_timeout).await {
+            match self
+                .routes
+                .find(name.leader(), self.request_timeout)
+                .await
+                .inspect_err(|error| self.note_error(error))
+            {
                 Ok(leader) => led.entry(leader).or_default().push(name),
                 Err(error) => failed.push((name, Err(error))),
             }
@@ -114,8 +119,11 @@ impl KafkaClient {
                 Ok(found) => found.remove(&name).unwrap_or_else(|| Err(Refusal::missing(&name))).map_err(refused),
                 Err(error) => Err(error.clone()),
             };
-            if let Some(error) = result.as_ref().err().filter(|error| is_retriable(error.code())) {
-                self.routes.invalidate(name.leader(), error);
+            if let Err(error) = &result {
+                self.note_error(error);
+                if is_retriable(error.code()) {
+                    self.routes.invalidate(name.leader(), error);
+                }
             }
             (name, result)
         });

@@ -34,6 +34,7 @@ mod network;
 mod offsets;
 mod placement;
 mod producer;
+mod recent_errors;
 mod retry;
 mod rotation;
 mod routes;
@@ -68,6 +69,7 @@ pub use placement::partition_of;
 pub use producer::{
     AcknowledgedBatch, IdempotentProducer, ProducerNumbering, is_fault_of_records, produce_request, produced_offset,
 };
+pub use recent_errors::{take_denial, take_retriable_error};
 pub use retry::{Backoff, RetryPolicy, is_retriable};
 pub use routes::{CoordinatorType, Destination, Routes};
 pub use text::text;

@@ -13,7 +13,7 @@ use kafka_protocol::messages::ApiVersionsRequest;
 use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
 
-use crate::error::{BrokerAddress, ClientError, Refusal};
+use crate::error::{BrokerAddress, ClientError, RecentErrors, Refusal};
 use crate::text::text;
 use crate::transport::{EncodedRequest, Transport};
 use ottla_admin::framing::{INQUIRING_SOFTWARE, INQUIRY_API};
@@ -53,11 +53,12 @@ pub(crate) type ServedVersions = Arc<BTreeMap<i16, RangeInclusive<i16>>>;
 pub(crate) struct Negotiator {
     transport: Box<dyn Transport>,
     served: Mutex<BTreeMap<Address, ServedVersions>>,
+    pub(crate) recent_errors: Mutex<RecentErrors>,
 }
 
 impl Negotiator {
     pub(crate) fn new(transport: Box<dyn Transport>) -> Negotiator {
-        Negotiator { transport, served: Mutex::default() }
+        Negotiator { transport, served: Mutex::default(), recent_errors: Mutex::default() }
     }
 
     pub(crate) fn env(&self) -> &Env {

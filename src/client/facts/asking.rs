@@ -79,6 +79,7 @@ impl KafkaClient {
             Err(ClientError::Refused { broker: broker.clone(), api: INQUIRY_API, refusal })
         });
         answer.inspect_err(|error| {
+            self.note_error(error);
             if is_retriable(error.code()) {
                 self.routes.invalidate(to, error);
             }
