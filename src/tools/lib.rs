@@ -8,6 +8,8 @@
 //! * [`kafka_tools`]: the subset of Kafka's tools that health checks and startup scripts use.
 //! * [`migrate`]: checking a cluster before a migration, and comparing two clusters.
 //! * [`mirrors`]: controlling and monitoring mirrors.
+//! * [`proto_imports`]: finding the files that a Protobuf schema imports.
+//! * [`quantities`]: parsing times, durations and sizes.
 //! * [`receipt`]: the progress and result of an erasure or key job.
 //! * [`records`]: converting between lines of text and records.
 //! * [`redrive`]: returning dead-letter records to their original topics.
@@ -24,6 +26,8 @@ pub mod groups;
 pub mod kafka_tools;
 pub mod migrate;
 pub mod mirrors;
+pub mod proto_imports;
+pub mod quantities;
 pub mod receipt;
 pub mod records;
 pub mod redrive;

@@ -2,28 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use crate::quantities::parse_size_per_second;
 use ottla_admin::balancing::BalancingReport;
 
 /// Bytes per second, from `50000`, `20MB`, `1.5 GiB/s` or `20Mi`, in any case.
 pub fn parse_rate(text: &str) -> Result<u64, String> {
-    let wrong = || "expected bytes per second, such as 500KB, 20MB or 1.5GiB".to_owned();
-    let text = text.trim().to_ascii_lowercase();
-    let text = text.strip_suffix("/s").unwrap_or(&text);
-    let (number, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit() && c != '.').unwrap_or(text.len()));
-    let unit_bytes: u32 = match unit.strip_suffix('b').unwrap_or(unit).trim_start() {
-        "" => 1,
-        "k" => 1000,
-        "m" => 1_000_000,
-        "g" => 1_000_000_000,
-        "ki" => 1 << 10,
-        "mi" => 1 << 20,
-        "gi" => 1 << 30,
-        _ => return Err(wrong()),
-    };
-    match (number.parse::<f64>().map_err(|_| wrong())? * f64::from(unit_bytes)).round() {
-        ..1.0 => Err("the rate is too low: expected at least 1 byte per second".into()),
-        rate if rate >= i64::MAX as f64 => Err("the rate is too high: expected less than 2^63 bytes per second".into()),
-        rate => Ok(rate as u64),
+    match parse_size_per_second(text) {
+        None => Err("expected bytes per second, such as 500KB, 20MB or 1.5GiB".into()),
+        Some(0) => Err("the rate is too low: expected at least 1 byte per second".into()),
+        Some(rate) => Ok(rate.unsigned_abs()),
     }
 }
 
@@ -47,7 +34,8 @@ mod tests {
     fn a_rate_has_a_unit_of_bytes_or_none() {
         let rates = ["50000", "20MB", " 20 mb/s", "1.5GiB", "20Mi", "2k", "7 B"].map(|text| parse_rate(text).unwrap());
         assert_eq!(rates, [50_000, 20_000_000, 20_000_000, 3 << 29, 20 << 20, 2000, 7]);
-        for wrong in ["", "MB", "0", "0.2", "-1", "1e6", "1,000", "1.2.3", "20Mbit", "20Mbps", "99999999999GB", "é"] {
+        for wrong in ["", "MB", "0", "0.2", "-1", "1e6", "1,000MB", "1.2.3", "20Mbit", "20Mbps", "99999999999GB", "é"]
+        {
             assert!(parse_rate(wrong).is_err(), "{wrong}");
         }
     }

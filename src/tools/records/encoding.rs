@@ -25,6 +25,8 @@ pub struct RecordEncoder {
     /// Of the key and of the value. A part without one is stored as it is, unless its line names a schema.
     pub parts: [Option<PartSchema>; 2],
     known: BTreeMap<(KeyOrValue, SchemaRef), Arc<LoadedSchema>>,
+    /// For the key and the value: the schema and the message type of the previous record, and the type's indexes.
+    messages: [Option<(SchemaRef, String, Vec<i32>)>; 2],
 }
 
 /// The schema of keys or of values.
@@ -39,7 +41,8 @@ pub struct PartSchema {
 
 impl RecordEncoder {
     pub fn new(schemas: SchemaLoader, topic: &str, style: JsonStyle) -> RecordEncoder {
-        RecordEncoder { schemas, topic: topic.to_owned(), style, parts: [None, None], known: BTreeMap::new() }
+        let (topic, known) = (topic.to_owned(), BTreeMap::new());
+        RecordEncoder { schemas, topic, style, parts: [None, None], known, messages: [None, None] }
     }
 
     /// Replaces the JSON of the key and the value by their serialized form. The error names the part and the field.
@@ -51,7 +54,8 @@ impl RecordEncoder {
             let Some(data) = data.as_mut().filter(|_| !note.is_binary) else { continue };
             let Some(PartSchema { schema, message, .. }) = self.schema_of(part, &note).await? else { continue };
             let failed = |why| format!("the {} does not match schema {}: {why}", part.name(), schema.id);
-            let (prefix, payload) = self.serialized(&schema, message.as_deref(), data, &note).map_err(failed)?;
+            let indexes = message.map(|name| self.indexes(part, &schema, name)).transpose().map_err(failed)?;
+            let (prefix, payload) = self.serialized(&schema, indexes.as_deref(), data, &note).map_err(failed)?;
             // A header that names the schema takes the place of the prefix.
             match record.headers.iter_mut().rfind(|header| header.key == Framed::HEADERS[part as usize]) {
                 Some(header) => (header.value, *data) = (Some(prefix.into()), payload.into()),
@@ -82,19 +86,29 @@ impl RecordEncoder {
         Ok(Some(PartSchema { schema: Arc::clone(&self.known[&(part, id)]), message, is_chosen: false }))
     }
 
+    fn indexes(&mut self, part: KeyOrValue, schema: &LoadedSchema, message: String) -> Result<Vec<i32>, String> {
+        match &mut self.messages[part as usize] {
+            Some((id, name, indexes)) if *id == schema.id && *name == message => Ok(indexes.clone()),
+            previous => {
+                let indexes = schema.parsed.message_named(&message).map_err(|why| why.0)?;
+                *previous = Some((schema.id, message, indexes.clone()));
+                Ok(indexes)
+            }
+        }
+    }
+
     /// The prefix and the payload.
     fn serialized(
         &self,
         schema: &LoadedSchema,
-        message: Option<&str>,
+        message: Option<&[i32]>,
         data: &Bytes,
         note: &PartNote,
     ) -> Result<(Vec<u8>, Vec<u8>), String> {
         let text = str::from_utf8(data).map_err(|_| "the text is not valid UTF-8")?;
-        let indexes = message.map(|name| schema.parsed.message_named(name)).transpose().map_err(|why| why.0)?;
         let is_readable = self.style == JsonStyle::Readable;
         let encode = |value: &Json| {
-            let (indexes, mut payload) = (indexes.as_deref().unwrap_or_default(), Vec::new());
+            let (indexes, mut payload) = (message.unwrap_or_default(), Vec::new());
             let outcome = schema.encode(self.style, value, indexes, &mut payload);
             let others = if message.is_none() && is_readable { schema.other_messages_for(value) } else { Vec::new() };
             match (outcome, others.join(", ")) {
@@ -110,8 +124,7 @@ impl RecordEncoder {
                 }
             }
         };
-        let as_json =
-            || Json::parse(text).map_err(|why| format!("invalid JSON: {why}")).and_then(|value| encode(&value));
+        let as_json = || Json::parse(text).map_err(|why| why.to_string()).and_then(|value| encode(&value));
         let as_string = || encode(&Json::String(text.to_owned()));
         if note.is_string {
             as_string().or_else(|why| as_json().map_err(|_| why))

@@ -7,7 +7,7 @@ use std::cmp::Ordering;
 use regex::bytes::{Regex, RegexBuilder};
 
 use super::json_text::{any_at, unquoted};
-use ottla_base::timestamps::parse_timestamp;
+use crate::quantities::parse_time;
 use ottla_records::Header;
 
 const POINTER_DEPTH_MAX: usize = 32;
@@ -123,7 +123,7 @@ impl FilterTest {
                 Some(bound) => ExactNumber::parse(bytes).is_some_and(|it| results.contains(&it.compare(&bound))),
                 None => {
                     // As text, 19:14:00.250Z would come before 19:14:00Z.
-                    let instant = |text: &str| parse_timestamp(text).filter(|_| text.contains(':'));
+                    let instant = |text: &str| parse_time(text).filter(|_| text.contains(':'));
                     let instants =
                         instant(text).and_then(|bound| Some(instant(str::from_utf8(bytes).ok()?)?.cmp(&bound)));
                     results.contains(&instants.unwrap_or_else(|| bytes.cmp(text.as_bytes())))

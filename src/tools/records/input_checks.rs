@@ -1,17 +1,16 @@
 //! Warnings about input that is probably a mistake. Each is given once, and none stops a record.
 
 use std::collections::BTreeSet;
-use std::ops::ControlFlow;
 use std::time::Duration;
 
 use super::partitioner::Partitioner;
 use super::position::LogPosition;
 use super::producer::TopicProducer;
-use super::ranges::{RangePlan, RangeStart};
+use super::ranges::{RangePlan, RangeStart, read_all};
 use super::record::OutgoingRecord;
 use ottla_base::ids::{PartitionIndex, WallMillis};
 use ottla_base::timestamps::timestamp_text;
-use ottla_client::{KafkaClient, ReaderNews, TopicInterest, Visible};
+use ottla_client::{KafkaClient, TopicInterest, Visible};
 use ottla_schemas::Framed;
 
 /// Read as seconds, these are the years 2001 to 2286. Read as milliseconds, they are in early 1970.
@@ -100,16 +99,8 @@ async fn sample_keys(
     };
     let mut ranges = plan.stored_ranges(client).await?;
     ranges.values_mut().for_each(|range| range.start = range.start.max(range.end - SAMPLED_OFFSETS));
-    let (mut reader, mut sample) = (plan.reader_of(client, &ranges), BTreeSet::new());
-    while let Some(news) = reader.news().await? {
-        let ReaderNews::Records(runs) = news else { continue };
-        for run in runs {
-            run.visit(|_, record| {
-                sample.extend(record.key.as_ref().map(|key| (key.to_vec(), run.source.partition)));
-                ControlFlow::<()>::Continue(())
-            })?;
-        }
-    }
+    let (reader, mut sample) = (plan.reader_of(client, &ranges), BTreeSet::new());
+    read_all(reader, |_| (), |_, record| sample.extend(record.key.map(|key| (key.to_vec(), record.partition)))).await?;
     Ok(sample)
 }
 

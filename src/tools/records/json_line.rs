@@ -21,9 +21,9 @@ use super::decoding::{DecodingState, RecordView};
 use super::filter::KeyOrValue;
 use super::json_text::{is_json, tokens};
 use super::record::{OutgoingRecord, ShownRecord};
+use crate::quantities::parse_time;
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{is_deceptive, printable};
-use ottla_base::timestamps::parse_timestamp;
 use ottla_records::{Header, NO_TIMESTAMP};
 use ottla_schemas::{SchemaRef, SchemaType};
 
@@ -90,10 +90,6 @@ pub(super) fn write_viewed_line(out: &mut Vec<u8>, record: &ShownRecord<'_>, vie
 /// The record of a line, which may also be written by hand: only the value must be there, a key or value that is no
 /// string is its exact text, the headers may be an object, and the timestamp may be a time of RFC 3339. Topic and
 /// offset have no effect. The error names the field or the column.
-pub fn parse_json_line(line: &[u8]) -> Result<OutgoingRecord, String> {
-    parse_noted_line(line).map(|(record, _)| record)
-}
-
 pub(super) fn parse_noted_line(line: &[u8]) -> Result<(OutgoingRecord, [PartNote; 2]), String> {
     let line = str::from_utf8(line).map_err(|error| format!("invalid UTF-8 at byte {}", error.valid_up_to() + 1))?;
     if let Err(error) = serde_json::from_str::<IgnoredAny>(line) {
@@ -295,7 +291,7 @@ fn plain_bytes(json: &str) -> Result<Option<Bytes>, String> {
 }
 
 fn timestamp_of(json: &str) -> Result<WallMillis, &'static str> {
-    let time = || parse_timestamp(&string(json).ok().filter(|text| text.contains(':'))?);
+    let time = || parse_time(&string(json).ok().filter(|text| text.contains(':'))?);
     let ms = json.parse().ok().filter(|ms| *ms >= NO_TIMESTAMP).or_else(time);
     ms.ok_or("\"timestamp\" must be milliseconds since the epoch, or a time such as \"2026-02-05T19:14:42Z\"")
 }
@@ -323,6 +319,10 @@ mod tests {
     use proptest::prelude::*;
 
     use super::*;
+
+    fn parse_json_line(line: &[u8]) -> Result<OutgoingRecord, String> {
+        parse_noted_line(line).map(|(record, _)| record)
+    }
 
     fn bytes() -> impl Strategy<Value = Bytes> {
         let texts = ["(?s).{0,12}", "[\\x00-\\xa0\u{61c}\u{200b}-\u{2070}\u{feff}]{0,12}"];

@@ -55,12 +55,12 @@ impl KafkaLineReader {
         let [key_end, headers_end, between_headers, header_key_end, null_marker] = marks;
         let between_headers = Regex::new(&between_headers.unwrap_or_default());
         let reader = KafkaLineReader {
-            headers_end: headers_end.filter(|_| unread.switch("parse.headers", false)),
-            key_end: key_end.filter(|_| unread.switch("parse.key", false)),
+            headers_end: headers_end.filter(|_| take_switch(&mut unread.0, "parse.headers", false)),
+            key_end: key_end.filter(|_| take_switch(&mut unread.0, "parse.key", false)),
             between_headers: between_headers.map_err(|_| "headers.separator is not a valid regular expression")?,
             header_key_end: header_key_end.unwrap_or_default(),
             null_marker,
-            ignores_errors: unread.switch("ignore.error", false),
+            ignores_errors: take_switch(&mut unread.0, "ignore.error", false),
         };
         unread.finish(&OF_READER, "reader", warn).map(|()| reader)
     }
@@ -112,7 +112,7 @@ pub fn kafka_layout(
     warn: fn(&str),
 ) -> Result<LineLayout, String> {
     let mut unread = UnreadProperties(properties);
-    let shown = COLUMNS.into_iter().filter(|(name, _)| unread.switch(name, *name == "print.value"));
+    let shown = COLUMNS.into_iter().filter(|(name, _)| take_switch(&mut unread.0, name, *name == "print.value"));
     let mut layout = LineLayout::new(shown.map(|(_, column)| column).collect(), is_terminal);
     layout.keeps_line_breaks = true;
     for (name, text) in [
@@ -141,12 +141,12 @@ pub fn kafka_layout(
     unread.finish(&OF_FORMATTER, "formatter", warn).map(|()| layout)
 }
 
-impl UnreadProperties {
-    /// As in Kafka, every word but true is false.
-    fn switch(&mut self, name: &str, default: bool) -> bool {
-        self.0.remove(name).map_or(default, |word| word.trim().eq_ignore_ascii_case("true"))
-    }
+/// Removes a boolean property and returns its value. As in Kafka, every word but true is false.
+pub fn take_switch(properties: &mut BTreeMap<String, String>, name: &str, default: bool) -> bool {
+    properties.remove(name).map_or(default, |word| word.trim().eq_ignore_ascii_case("true"))
+}
 
+impl UnreadProperties {
     fn finish(self, own: &[&str], owner: &str, warn: fn(&str)) -> Result<(), String> {
         for name in self.0.into_keys() {
             if own.iter().any(|beginning| name.starts_with(beginning)) {

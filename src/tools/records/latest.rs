@@ -3,11 +3,12 @@
 
 use std::collections::HashMap;
 use std::hash::{BuildHasher, RandomState};
-use std::ops::{ControlFlow, RangeInclusive};
+use std::ops::RangeInclusive;
 
+use super::ranges::read_all;
 use super::record::ShownRecord;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
-use ottla_client::{ReaderNews, TopicReader};
+use ottla_client::TopicReader;
 
 /// The table of one pass then takes about 100 MB.
 pub(super) const KEYS_MAX: usize = 1_800_000;
@@ -62,25 +63,9 @@ impl LatestPasses {
 
     /// Reads all of `reader`, and returns the sorted positions of the newest records of some more keys. Keys whose
     /// newest record is a tombstone are omitted.
-    pub async fn next(
-        &mut self,
-        mut reader: TopicReader,
-        warn: fn(&str),
-    ) -> Result<Vec<(PartitionIndex, Offset)>, String> {
+    pub async fn next(&mut self, reader: TopicReader, warn: fn(&str)) -> Result<Vec<(PartitionIndex, Offset)>, String> {
         let Some(mut pass) = self.begin() else { return Ok(Vec::new()) };
-        while let Some(news) = reader.news().await? {
-            match news {
-                ReaderNews::Warning(sentence) => warn(&sentence),
-                ReaderNews::Records(runs) => {
-                    for run in runs {
-                        run.visit(|batch, record| {
-                            pass.note(&ShownRecord::new("", run.source.partition, batch, record));
-                            ControlFlow::<()>::Continue(())
-                        })?;
-                    }
-                }
-            }
-        }
+        read_all(reader, warn, |_, record| pass.note(record)).await?;
         Ok(pass.positions())
     }
 

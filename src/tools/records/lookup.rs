@@ -3,15 +3,14 @@
 //! Invariant: a key is reported as absent or deleted only after every partition was searched.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::ops::ControlFlow;
 
 use super::latest::NewestRecord;
 use super::partitioner::Partitioner;
 use super::position::LogPosition;
-use super::ranges::{RangePlan, RangeStart};
+use super::ranges::{RangePlan, RangeStart, read_all};
 use super::record::ShownRecord;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::{KafkaClient, ReadRange, ReaderNews, TopicInterest, TopicReader, Visible};
+use ottla_client::{KafkaClient, PartitionName, ReadRange, TopicInterest, TopicReader, Visible};
 use ottla_schemas::Framed;
 
 const FIRST_WINDOW: Offset = 1000;
@@ -94,19 +93,13 @@ async fn search(
             let next = range.end.saturating_sub(window).max(range.start);
             windows.insert(name.clone(), ReadRange { next, end: Some(std::mem::replace(&mut range.end, next)) });
         }
-        let mut reader = TopicReader::new(client, Visible::Committed, windows, None);
-        while let Some(news) = reader.news().await? {
-            let ReaderNews::Records(runs) = news else { continue };
-            for run in runs {
-                run.visit(|batch, record| {
-                    let record = ShownRecord::new(topic, run.source.partition, batch, record);
-                    if key.matches(&record) {
-                        last.insert(record.partition, NewestRecord::of(&record));
-                    }
-                    ControlFlow::<()>::Continue(())
-                })?;
+        let reader = TopicReader::new(client, Visible::Committed, windows, None);
+        let keep = |_: &PartitionName, record: &ShownRecord<'_>| {
+            if key.matches(record) {
+                last.insert(record.partition, NewestRecord::of(record));
             }
-        }
+        };
+        read_all(reader, |_| (), keep).await?;
         unread.retain(|name, range| !range.is_empty() && !last.contains_key(&name.partition));
         window = window.saturating_mul(4);
     }

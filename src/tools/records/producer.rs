@@ -101,7 +101,7 @@ impl TopicProducer {
     /// Looks the topic up, which creates it if the broker allows that. The error names a topic that does not exist.
     pub async fn open(client: &KafkaClient, topic: &str, codec: Codec) -> Result<TopicProducer, String> {
         let found = created_topic(client, topic).await?.ok_or_else(|| {
-            format!("topic {topic} does not exist and was not auto-created; create it with ottla topics --create")
+            format!("topic {topic} does not exist and was not auto-created; create it with `ottla topics create`")
         })?;
         let limit_bytes = batch_limit(client, topic, &found).await.unwrap_or(BATCH_BYTES_MAX).min(BATCH_BYTES_MAX);
         let partitions = leaders_of(&found);

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::ops::{ControlFlow, Range};
 
 use super::position::LogPosition;
+use super::record::ShownRecord;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
 use ottla_client::{KafkaClient, PartitionName, ReadRange, ReaderNews, TopicInterest, TopicReader, Visible};
@@ -12,7 +13,7 @@ use ottla_client::{KafkaClient, PartitionName, ReadRange, ReaderNews, TopicInter
 const START: WallMillis = -2;
 const END: WallMillis = -1;
 
-pub(super) type StoredRanges = BTreeMap<PartitionName, Range<Offset>>;
+pub type StoredRanges = BTreeMap<PartitionName, Range<Offset>>;
 type RangeMarks = BTreeMap<PartitionName, Offset>;
 
 /// What a consumer without a group reads.
@@ -50,7 +51,7 @@ impl RangePlan {
     }
 
     /// The ranges of a plan with an end, from the start of each log at the earliest. None is empty.
-    pub(super) async fn stored_ranges(&self, client: &KafkaClient) -> Result<StoredRanges, String> {
+    pub async fn stored_ranges(&self, client: &KafkaClient) -> Result<StoredRanges, String> {
         let mut ranges = self.ranges(client).await?;
         let floors = self.offsets_at(client, ranges.keys(), START).await?;
         ranges.retain(|name, range| {
@@ -126,18 +127,13 @@ impl RangePlan {
             let range = |end: Offset, floor| ReadRange { next: end.saturating_sub(window).max(floor), end: Some(end) };
             let ranges: BTreeMap<_, _> = missing.keys().map(|it| (it.clone(), range(starts[it], floors[it]))).collect();
             let mut found = BTreeMap::<_, VecDeque<Offset>>::new();
-            let mut reader = TopicReader::new(client, self.visible, ranges.clone(), None);
-            while let Some(news) = reader.news().await? {
-                let ReaderNews::Records(runs) = news else { continue };
-                for run in runs {
-                    let (last, most) = (found.entry(run.source.clone()).or_default(), missing[&run.source]);
-                    run.visit(|batch, record| {
-                        last.push_back(record.offset(batch));
-                        last.drain(..usize::from(last.len() as u64 > most));
-                        ControlFlow::<()>::Continue(())
-                    })?;
-                }
-            }
+            let reader = TopicReader::new(client, self.visible, ranges.clone(), None);
+            let keep = |source: &PartitionName, record: &ShownRecord<'_>| {
+                let last = found.entry(source.clone()).or_default();
+                last.push_back(record.offset);
+                last.drain(..usize::from(last.len() as u64 > missing[source]));
+            };
+            read_all(reader, |_| (), keep).await?;
             for (name, missing) in &mut missing {
                 let last = found.remove(name).unwrap_or_default();
                 *missing -= last.len() as u64;
@@ -156,4 +152,26 @@ impl RangePlan {
         let found = client.offsets_at(&names.map(|name| (name.clone(), time)).collect(), self.visible).await;
         found.into_iter().map(|(name, offset)| Ok((name, offset?))).collect()
     }
+}
+
+/// Passes every record of a reader that has an end to `visit`.
+pub(super) async fn read_all(
+    mut reader: TopicReader,
+    warn: fn(&str),
+    mut visit: impl FnMut(&PartitionName, &ShownRecord<'_>),
+) -> Result<(), String> {
+    while let Some(news) = reader.news().await? {
+        match news {
+            ReaderNews::Warning(sentence) => warn(&sentence),
+            ReaderNews::Records(runs) => {
+                for run in runs {
+                    run.visit(|batch, record| {
+                        visit(&run.source, &ShownRecord::new(&run.source.topic, run.source.partition, batch, record));
+                        ControlFlow::<()>::Continue(())
+                    })?;
+                }
+            }
+        }
+    }
+    Ok(())
 }
