@@ -9,7 +9,7 @@ use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_e
 use serde_json::{Value, json};
 
 use ottla_base::env::Env;
-use ottla_peer::web::{self, WebRequest};
+use ottla_peer::web::{self, Method, WebRequest};
 use ottla_security::Secret;
 use ottla_security::web_access::WebAccess;
 
@@ -148,6 +148,38 @@ impl RemoteRegistry {
         self.versions(subject, false).await.is_err_and(|failure| failure.code == SUBJECT_NOT_FOUND)
     }
 
+    /// Soft-deletes one version or the whole subject; with `is_permanent`, also removes it permanently.
+    pub async fn delete(
+        &self,
+        subject: &str,
+        version: Option<u32>,
+        is_permanent: bool,
+    ) -> Result<Value, RemoteFailure> {
+        let version = version.map(|number| format!("/versions/{number}")).unwrap_or_default();
+        let path = format!("/subjects/{}{version}", encoded(subject));
+        // A registry permanently deletes only what is already soft-deleted.
+        match self.ask_as(Some(Method::DELETE), &path, None).await {
+            Err(failure) if !failure.is_not_found() => Err(failure),
+            _ if is_permanent => self.ask_as(Some(Method::DELETE), &format!("{path}?permanent=true"), None).await,
+            outcome => outcome,
+        }
+    }
+
+    /// The effective `compatibilityLevel` of a subject; for `None`, the registry's default.
+    pub async fn compatibility(&self, subject: Option<&str>) -> Result<Value, RemoteFailure> {
+        self.ask(&format!("{}?defaultToGlobal=true", config_path(subject)), None).await
+    }
+
+    /// Sets the compatibility level; for `None`, restores the inherited one.
+    pub async fn set_compatibility(&self, subject: Option<&str>, level: Option<&str>) -> Result<(), RemoteFailure> {
+        let body = level.map(|level| json!({"compatibility": level}).to_string());
+        let method = if level.is_some() { Method::PUT } else { Method::DELETE };
+        match self.ask_as(Some(method), &config_path(subject), body.as_deref()).await {
+            Err(failure) if level.is_none() && failure.is_not_found() => Ok(()),
+            outcome => outcome.map(drop),
+        }
+    }
+
     async fn body(&self, draft: &SchemaDraft) -> Result<String, RemoteFailure> {
         let mut references = Vec::new();
         for DraftReference { name, subject, version } in &draft.references {
@@ -169,12 +201,16 @@ impl RemoteRegistry {
     }
 
     async fn ask(&self, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
-        let url = format!("{}{path}", self.url);
+        self.ask_as(None, path, body).await
+    }
+
+    async fn ask_as(&self, method: Option<Method>, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
+        let (url, is_change) = (format!("{}{path}", self.url), method.is_some());
         let request = WebRequest { url: &url, authorization: self.authorization.as_ref(), form: body };
         let unanswered = |why| RemoteFailure { status: 0, code: 0, message: format!("{}: {why}", self.url) };
-        let (status, body) = web::send_json(&self.env, &self.access, &request).await.map_err(unanswered)?;
+        let (status, body) = web::send_json_as(&self.env, &self.access, method, &request).await.map_err(unanswered)?;
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
-        if status == 200 && (json.is_object() || json.is_array()) {
+        if status == 200 && (json.is_object() || json.is_array() || is_change && !json.is_null()) {
             return Ok(json);
         }
         let code = json["error_code"].as_u64().unwrap_or(status.into());
@@ -184,6 +220,10 @@ impl RemoteRegistry {
         };
         Err(RemoteFailure { status, code, message })
     }
+}
+
+fn config_path(subject: Option<&str>) -> String {
+    subject.map_or_else(|| "/config".to_owned(), |subject| format!("/config/{}", encoded(subject)))
 }
 
 fn encoded(text: &str) -> PercentEncode<'_> {

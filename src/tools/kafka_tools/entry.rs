@@ -1,6 +1,6 @@
 //! The one broker that a tool asks: the first bootstrap address that answers.
 
-use std::io::ErrorKind;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use ottla_client::{Address, BrokerAddress, ClientError, Connector, KafkaClient, RetryPolicy};
@@ -18,6 +18,11 @@ pub struct Entry {
 impl Entry {
     /// Connects to the first address that answers; tries again until `timeout`, unless a login is refused.
     pub async fn find(connector: &Connector, bootstrap: &[Address], timeout: Duration) -> Result<Entry, String> {
+        Entry::reach(connector, bootstrap, timeout).await.map_err(|failure| failure.to_string())
+    }
+
+    /// As [`Entry::find`]. The kind of the error is `PermissionDenied` if authentication failed.
+    pub async fn reach(connector: &Connector, bootstrap: &[Address], timeout: Duration) -> io::Result<Entry> {
         let env = connector.env();
         let mut backoff = RetryPolicy { timeout, backoff_max: BACKOFF_MAX, ..RetryPolicy::DEFAULT }.begin(env);
         loop {
@@ -26,14 +31,14 @@ impl Entry {
                 match env.timeout(CONNECT_TIMEOUT, connector.open(address)).await {
                     Some(Ok(_)) => return Ok(Entry { client: client_of(connector, address.clone()) }),
                     Some(Err(refused)) if refused.kind() == ErrorKind::PermissionDenied => {
-                        return Err(format!("{address}: {refused}"));
+                        return Err(io::Error::new(ErrorKind::PermissionDenied, format!("{address}: {refused}")));
                     }
                     Some(Err(failure)) => failures.push(format!("{address}: {failure}")),
                     None => failures.push(format!("{address}: connection setup timed out")),
                 }
             }
             if !backoff.wait().await {
-                return Err(format!("no broker is reachable: {}", failures.join("; ")));
+                return Err(io::Error::other(format!("no broker is reachable: {}", failures.join("; "))));
             }
         }
     }
