@@ -6,11 +6,7 @@ import subprocess
 from collections.abc import Iterator
 
 # `--help` omits these, so each is probed by name.
-HIDDEN_COMMANDS = [
-    "text", "kafka-acls", "kafka-configs", "kafka-consumer-groups", "kafka-console-producer", "kafka-console-consumer",
-    *(f"kafka-{kind}-console-{side}" for kind in ("avro", "protobuf", "json-schema")
-      for side in ("producer", "consumer")),
-]
+HIDDEN_COMMANDS = ["text"]
 HIDDEN_FLAGS = [
     "dev --topic", "dev --topics", "kafka-console-consumer --whitelist", "kafka-console-producer --broker-list",
 ]

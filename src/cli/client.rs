@@ -3,6 +3,7 @@
 //! Invariants: a flag wins over a file, and a file over the default. One file is read, once: it may be a pipe.
 
 use std::collections::BTreeMap;
+use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
 use std::pin::Pin;
 use std::process::ExitCode;
@@ -11,12 +12,14 @@ use std::time::Duration;
 
 use clap::Args;
 
+use super::denials::{self, WatchedClient};
 use super::streaming::warn;
 use super::{MACHINE, environment, librdkafka_properties, profiles, read_text, refuse};
 use ottla_base::env::Env;
 use ottla_base::phrases::printable;
-use ottla_client::{Address, Connector, KafkaClient, RetryPolicy};
+use ottla_client::{Address, ClientError, Connector, KafkaClient, RetryPolicy};
 use ottla_config::{ClientSettings, JavaOptions, parse_properties, security_values};
+use ottla_peer::HTTP_PORT;
 use ottla_security::aws_iam;
 use ottla_tier_store::with_iam_login;
 use ottla_tools::kafka_tools::Entry;
@@ -36,16 +39,10 @@ const HEADING: &str = "Connection options";
 #[derive(Args)]
 pub(super) struct ClientArgs {
     /// The bootstrap servers to connect to [default: the profile's bootstrap.servers, or localhost:9092]
-    #[arg(long, global = true, value_name = "HOST:PORT,...", value_delimiter = ',', help_heading = HEADING)]
-    bootstrap_server: Vec<String>,
+    #[arg(long, short = 'B', global = true, value_name = "HOST:PORT,...", value_delimiter = ',')]
+    #[arg(help_heading = HEADING)]
+    pub bootstrap_server: Vec<String>,
 
-    #[command(flatten)]
-    security: SecurityArgs,
-}
-
-// The file with a command's client properties.
-#[derive(Args)]
-pub(super) struct SecurityArgs {
     /// A client properties file, as for Java or librdkafka: bootstrap.servers, security.protocol, sasl.*, ssl.*,
     /// schema.registry.url
     #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
@@ -65,53 +62,59 @@ pub(super) struct ClientProperties {
     /// The text of the file, and after it the properties of the command line.
     text: String,
     values: BTreeMap<String, String>,
+    /// The line of each property. Empty for the `kafka-*` commands, whose properties need not come from a file.
+    lines: BTreeMap<String, usize>,
 }
 
 impl ClientArgs {
+    /// Those of the file that the flags name, or else of the profile of the environment.
     pub(super) fn properties(&self) -> Result<&ClientProperties, String> {
-        self.security.properties()
+        self.properties.get_or_init(|| self.read_properties()).as_ref().map_err(String::clone)
+    }
+
+    /// Takes `file` as the client properties file if it names a cluster or a registry, and no flag names another file.
+    pub(super) fn adopt(&self, file: &Path) -> bool {
+        let is_free = self.command_config.is_none() && self.profile.is_none();
+        let read = is_free.then(|| ClientProperties::read(Some(file), &[]).ok()).flatten();
+        read.filter(ClientProperties::selects_cluster)
+            .is_some_and(|properties| self.properties.set(properties.with_librdkafka_keys()).is_ok())
     }
 
     /// A client of the cluster. Fails within seconds if no broker answers.
     pub(super) async fn connect(&self, env: &Env) -> Result<KafkaClient, String> {
-        self.security.properties()?.connect(env, &self.bootstrap_server, SHORT_WAIT).await
-    }
-
-    /// Two clients that share no connection, as a member of a group needs them. The file, which may be a pipe, is read
-    /// once.
-    pub(super) async fn connect_twice(&self, env: &Env) -> Result<[KafkaClient; 2], String> {
-        let properties = self.security.properties()?;
-        let connect = || properties.connect(env, &self.bootstrap_server, SHORT_WAIT);
-        Ok([connect().await?, connect().await?])
+        let properties = self.properties()?;
+        let client = properties.connect(env, &self.bootstrap_server, SHORT_WAIT).await?;
+        let (client_id, principal) = (properties.client_id().to_owned(), properties.principal());
+        denials::watch(WatchedClient { client: client.clone(), client_id, principal });
+        Ok(client)
     }
 
     /// What opens connections, and the addresses to begin with. Must run inside a runtime.
     pub(super) fn read(&self, env: &Env) -> Result<(Connector, Vec<Address>), String> {
-        let properties = self.security.properties()?;
+        let properties = self.properties()?;
         Ok((properties.connector(env)?, properties.bootstrap(&self.bootstrap_server)?))
     }
 
     /// `the cluster at localhost:9092`, for the question before a change.
     pub(super) fn cluster_name(&self) -> String {
-        let bootstrap = self.security.properties().and_then(|properties| properties.bootstrap(&self.bootstrap_server));
+        let bootstrap = self.properties().and_then(|properties| properties.bootstrap(&self.bootstrap_server));
         let addresses: Vec<String> = bootstrap.unwrap_or_default().iter().map(Address::to_string).collect();
         format!("the cluster at {}", addresses.join(","))
     }
-}
 
-impl SecurityArgs {
-    /// Those of the file that the flags name, or else of the profile of the environment.
-    pub(super) fn properties(&self) -> Result<&ClientProperties, String> {
-        self.properties.get_or_init(|| self.read()).as_ref().map_err(String::clone)
-    }
-
-    fn read(&self) -> Result<ClientProperties, String> {
+    fn read_properties(&self) -> Result<ClientProperties, String> {
         let file = match (&self.command_config, &self.profile) {
             (Some(_), Some(_)) => return Err("--command-config cannot be used with --profile".into()),
             (Some(file), None) => Some(file.clone()),
             (None, profile) => profiles::file_of(profile.as_deref())?,
         };
-        ClientProperties::read(file.as_deref(), &[])?.with_librdkafka_keys()
+        let properties = ClientProperties::read(file.as_deref(), &[])?.with_librdkafka_keys()?;
+        // A --command-config file often holds only credentials.
+        let should_select = file.is_some() && (self.command_config.is_none() || properties.values.is_empty());
+        if should_select && self.bootstrap_server.is_empty() && !properties.selects_cluster() {
+            warn(&properties.blame("this file does not select a cluster, because it does not set bootstrap.servers"));
+        }
+        Ok(properties)
     }
 }
 
@@ -120,7 +123,8 @@ impl ClientProperties {
         // An empty line ends a last line that a backslash continues.
         let mut text = file.map(read_text).transpose()?.unwrap_or_default() + "\n\n";
         text.extend(overrides.iter().map(|(key, value)| format!("{}={}\n", escaped(key), escaped(value))));
-        let mut properties = ClientProperties { file: file.map(Path::to_owned), text, values: BTreeMap::new() };
+        let mut properties =
+            ClientProperties { file: file.map(Path::to_owned), text, values: BTreeMap::new(), lines: BTreeMap::new() };
         let entries = parse_properties(&properties.text).map_err(|why| properties.blame(&why))?;
         properties.values = entries.into_iter().map(|(key, entry)| (key, entry.value)).collect();
         Ok(properties)
@@ -135,7 +139,12 @@ impl ClientProperties {
         translated.warnings.iter().for_each(|warning| warn(&self.blame(warning)));
         self.text.extend(translated.added.iter().map(|(key, value)| format!("{}={}\n", escaped(key), escaped(value))));
         self.values.extend(translated.added);
+        self.lines = translated.lines;
         Ok(self)
+    }
+
+    fn selects_cluster(&self) -> bool {
+        ["bootstrap.servers", "metadata.broker.list", "schema.registry.url"].iter().any(|key| self.get(key).is_some())
     }
 
     pub(super) fn get(&self, key: &str) -> Option<&str> {
@@ -144,10 +153,8 @@ impl ClientProperties {
 
     /// All properties, with their placeholders resolved.
     pub(super) fn resolved(&self) -> Result<BTreeMap<String, String>, String> {
-        // Not on this thread, because a provider may run a runtime of its own.
-        let load = || ClientSettings::resolved(&self.text, &environment(), MACHINE);
-        let loaded = std::thread::scope(|scope| scope.spawn(load).join());
-        loaded.unwrap_or_else(|panic| std::panic::resume_unwind(panic)).map_err(|why| self.blame(&why))
+        outside_runtime(|| ClientSettings::resolved(&self.text, &environment(), MACHINE))
+            .map_err(|why| self.blame(&why))
     }
 
     /// What opens connections. Must run inside a runtime.
@@ -155,14 +162,11 @@ impl ClientProperties {
         if self.values.is_empty() {
             return Ok(Connector::plaintext(env));
         }
-        // Not on this thread, because a provider may run a runtime of its own.
-        let load = || {
+        let settings = outside_runtime(|| -> Result<_, String> {
             let values = security_values(&self.text, &environment(), MACHINE)?;
             let settings = ClientSettings::of(&aws_iam::without_login(&values))?;
             Ok((ClientSettings { java: JavaOptions::of(&environment()), ..settings }, values))
-        };
-        let settings: std::thread::Result<Result<_, String>> = std::thread::scope(|scope| scope.spawn(load).join());
-        let settings = settings.unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        });
         let variable =
             |name: &str| environment().into_iter().find(|(key, it)| key == name && !it.is_empty()).map(|(_, it)| it);
         let connector =
@@ -182,26 +186,42 @@ impl ClientProperties {
     async fn connect(&self, env: &Env, of_flag: &[String], timeout: Duration) -> Result<KafkaClient, String> {
         let (connector, bootstrap) = (self.connector(env)?, self.bootstrap(of_flag)?);
         let is_default = of_flag.is_empty() && !self.values.contains_key("bootstrap.servers");
-        Entry::find(&connector, &bootstrap, timeout).await.map_err(|why| match is_default {
-            true => {
+        let credentials = self.lines.get("sasl.jaas.config").or(self.lines.get("sasl.password"));
+        Entry::reach(&connector, &bootstrap, timeout).await.map_err(|why| match credentials {
+            Some(line) if why.kind() == ErrorKind::PermissionDenied => {
+                format!("{why}\n{}", self.blame(&format!("the credentials are on line {line}")))
+            }
+            _ if is_default => {
                 format!("{why}\nThis is the default address. Specify another with --bootstrap-server or --profile.")
             }
-            false => why,
+            _ => why.to_string(),
         })?;
-        let client_id = self.values.get("client.id").map_or(CLIENT_ID, |id| id.trim());
-        let client = KafkaClient::new(connector, bootstrap, client_id);
+        let client = KafkaClient::new(connector, bootstrap, self.client_id());
         // A listener with TLS or SASL accepts any connection, and closes it at the first request.
         let probe = client.with_retries(RetryPolicy { timeout, ..RetryPolicy::DEFAULT });
-        probe.with_request_timeout(FIRST_REQUEST_TIMEOUT).metadata(Some(&[])).await.map_err(|error| {
-            let hint = "If the listener requires TLS or SASL, set security.protocol in a client properties file.";
-            format!("{}\n{hint}", String::from(error))
-        })?;
+        probe.with_request_timeout(FIRST_REQUEST_TIMEOUT).metadata(Some(&[])).await.map_err(probe_failure)?;
         Ok(client)
     }
 
-    /// Puts the name of the file before an error.
+    fn client_id(&self) -> &str {
+        self.values.get("client.id").map_or(CLIENT_ID, |id| id.trim())
+    }
+
+    /// The principal, if the properties alone determine it.
+    fn principal(&self) -> Option<String> {
+        if self.get("security.protocol").is_none_or(|name| name.eq_ignore_ascii_case("PLAINTEXT")) {
+            return Some("User:ANONYMOUS".into());
+        }
+        let login = self.get("sasl.jaas.config").filter(|login| !login.contains("tokenauth"))?;
+        let (name, _) = login.split_once("username=\"")?.1.split_once('"')?;
+        (!name.contains(['$', '\\'])).then(|| format!("User:{name}"))
+    }
+
+    /// Puts the name of the file before an error. If the error begins with a property, also names its line.
     pub(super) fn blame(&self, why: &str) -> String {
-        self.file.as_ref().map_or_else(|| why.to_owned(), |file| format!("{}: {why}", file.display()))
+        let line = why.split([':', '=']).next().and_then(|key| self.lines.get(key));
+        let line = line.map(|line| format!(" (line {line})")).unwrap_or_default();
+        self.file.as_ref().map_or_else(|| why.to_owned(), |file| format!("{}: {why}{line}", file.display()))
     }
 }
 
@@ -214,6 +234,21 @@ pub(super) async fn connect_with(
     properties: &[(String, String)],
 ) -> Result<(KafkaClient, BTreeMap<String, String>), String> {
     let properties = ClientProperties::read(file, properties)?;
+    let client = properties.connect(env, bootstrap.map(str::to_owned).as_slice(), KAFKAS_WAIT).await?;
+    Ok((client, properties.values))
+}
+
+/// As [`connect_with`], for one of Ottla's own commands that connects to two clusters. Without `bootstrap`, the file
+/// must name the brokers.
+pub(super) async fn connect_to(
+    env: &Env,
+    bootstrap: Option<&str>,
+    file: Option<&Path>,
+) -> Result<(KafkaClient, BTreeMap<String, String>), String> {
+    let properties = ClientProperties::read(file, &[])?.with_librdkafka_keys()?;
+    if bootstrap.is_none() && properties.get("bootstrap.servers").is_none() {
+        return Err(format!("{} does not set bootstrap.servers", file.unwrap_or(Path::new("")).display()));
+    }
     let client = properties.connect(env, bootstrap.map(str::to_owned).as_slice(), KAFKAS_WAIT).await?;
     Ok((client, properties.values))
 }
@@ -244,8 +279,31 @@ pub(super) fn run_client(client: impl AsyncFnOnce(Env) -> ExitCode) -> ExitCode 
 /// Not generic, so that the scheduler is compiled once rather than for each command.
 fn block_on(client: Pin<Box<dyn Future<Output = ExitCode> + '_>>) -> ExitCode {
     match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-        Ok(runtime) => runtime.block_on(client),
+        Ok(runtime) => runtime.block_on(async {
+            let code = client.await;
+            denials::finish(code == ExitCode::from(1)).await;
+            code
+        }),
         Err(failure) => refuse(&format!("cannot initialize asynchronous I/O: {failure}"), 1),
+    }
+}
+
+/// Runs `load` on another thread, because a configuration provider may start a runtime of its own.
+fn outside_runtime<T: Send>(load: impl FnOnce() -> T + Send) -> T {
+    std::thread::scope(|scope| scope.spawn(load).join()).unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+}
+
+/// Why an address that accepts connections does not return metadata.
+fn probe_failure(error: ClientError) -> String {
+    if let ClientError::NoCommonVersion { broker, served: None, .. } = &error {
+        return format!("{} is a controller listener. Specify the address of a broker listener", broker.address);
+    }
+    let why = String::from(error);
+    match why.contains(HTTP_PORT) {
+        true => format!("{why}\nSpecify the address of a broker listener. Its default port is 9092."),
+        false => {
+            format!("{why}\nIf the listener requires TLS or SASL, set security.protocol in a client properties file.")
+        }
     }
 }
 

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::time::Duration;
 
-use clap::Args;
+use clap::{Args, ValueEnum};
 
 use super::client::ClientArgs;
 use super::console_properties::is_taken;
@@ -36,6 +36,7 @@ const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 ///
 /// --list and --describe require Describe on the cluster. All other actions require Alter.
 #[derive(Args)]
+#[command(override_usage = "ottla cluster-mirrors [OPTIONS] <ACTION> [MIRROR]")]
 #[command(after_help = "\
 The --mirror-config file contains client properties for the source cluster. Lists are comma-separated,
 and patterns are regular expressions that match the whole name. This command resolves placeholders
@@ -69,15 +70,19 @@ Examples:
   echo bootstrap.servers=kafka-1:9092 > old.properties
   ottla cluster-mirrors --create --mirror old --mirror-config old.properties
   ottla cluster-mirrors --start --mirror old --topics 'orders,pay.*'
-  ottla cluster-mirrors --describe                  # wait until the lag is small
+  ottla cluster-mirrors describe old                # wait until the lag is small
   ottla cluster-mirrors --stop --mirror old         # after the source's clients have stopped
   ottla cluster-mirrors --delete --mirror old       # once no client can write to the source")]
 pub(super) struct ClusterMirrorsArgs {
     #[command(flatten)]
     action: MirrorActionArgs,
 
-    /// The mirror name. Optional for --list and --describe, which default to all mirrors
-    #[arg(long, value_name = "NAME", required_unless_present_any = ["list", "describe"])]
+    /// The mirror name. Optional for list and describe, which default to all mirrors
+    #[arg(value_name = "MIRROR", conflicts_with = "mirror")]
+    name: Option<String>,
+
+    /// The mirror name, as an alternative to the argument
+    #[arg(long, value_name = "NAME", required_unless_present_any = ["list", "describe", "verb"])]
     mirror: Option<String>,
 
     /// The mirror configuration file for --create and --alter; see below
@@ -85,11 +90,11 @@ pub(super) struct ClusterMirrorsArgs {
     mirror_config: Option<PathBuf>,
 
     /// The topics to include, as regular expressions. Each must match a whole topic name [default: all topics]
-    #[arg(long, value_name = "REGEX,...", value_delimiter = ',', requires = "mirror")]
+    #[arg(long, value_name = "REGEX,...", value_delimiter = ',')]
     topics: Vec<String>,
 
     /// The topics to exclude, as regular expressions
-    #[arg(long, value_name = "REGEX,...", value_delimiter = ',', requires = "mirror")]
+    #[arg(long, value_name = "REGEX,...", value_delimiter = ',')]
     exclude: Vec<String>,
 
     /// With --stop: cut over immediately. Records that have not been mirrored yet are not copied, and open transactions
@@ -127,6 +132,10 @@ pub(super) struct ClusterMirrorsArgs {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 struct MirrorActionArgs {
+    /// The action, as an alternative to the flag of the same name
+    #[arg(value_name = "ACTION")]
+    verb: Option<MirrorVerb>,
+
     /// Create a mirror and check the connection to its source. Nothing is copied until --start
     #[arg(long, help_heading = ACTIONS)]
     create: bool,
@@ -176,8 +185,50 @@ struct MirrorActionArgs {
     describe: bool,
 }
 
+#[derive(Clone, Copy, ValueEnum)]
+enum MirrorVerb {
+    #[value(alias = "add")]
+    Create,
+    #[value(alias = "set")]
+    Alter,
+    Start,
+    Stop,
+    Failback,
+    Pause,
+    Resume,
+    Recover,
+    #[value(aliases = ["remove", "rm"])]
+    Delete,
+    #[value(alias = "ls")]
+    List,
+    #[value(alias = "show")]
+    Describe,
+}
+
+impl MirrorActionArgs {
+    /// Sets the flag that the verb stands for.
+    fn apply_verb(&mut self) {
+        let Some(verb) = self.verb else { return };
+        *match verb {
+            MirrorVerb::Create => &mut self.create,
+            MirrorVerb::Alter => &mut self.alter,
+            MirrorVerb::Start => &mut self.start,
+            MirrorVerb::Stop => &mut self.stop,
+            MirrorVerb::Failback => &mut self.failback,
+            MirrorVerb::Pause => &mut self.pause,
+            MirrorVerb::Resume => &mut self.resume,
+            MirrorVerb::Recover => &mut self.recover,
+            MirrorVerb::Delete => &mut self.delete,
+            MirrorVerb::List => &mut self.list,
+            MirrorVerb::Describe => &mut self.describe,
+        } = true;
+    }
+}
+
 impl ClusterMirrorsArgs {
-    pub(super) fn run(self, signals: &Signals) -> ExitCode {
+    pub(super) fn run(mut self, signals: &Signals) -> ExitCode {
+        self.action.apply_verb();
+        self.mirror = self.mirror.take().or(self.name.take());
         let patterns = TopicPatterns { include: self.topics.clone(), exclude: self.exclude.clone() };
         let choice = match self.check_flags().and_then(|()| MirrorTopicChoice::new(patterns)) {
             Ok(choice) => choice,
@@ -233,6 +284,10 @@ impl ClusterMirrorsArgs {
         let MirrorActionArgs { create, alter, start, stop, failback, delete, list, describe, .. } = self.action;
         let (defines, has_patterns) = (create || alter, !self.topics.is_empty() || !self.exclude.is_empty());
         let mistakes = [
+            (
+                self.mirror.is_none() && (has_patterns || !list && !describe),
+                "specify the mirror name, as an argument or with --mirror",
+            ),
             (defines && self.mirror_config.is_none(), "--create and --alter require --mirror-config FILE"),
             (!defines && self.mirror_config.is_some(), "--mirror-config requires --create or --alter"),
             (self.force && !stop, "--force requires --stop"),

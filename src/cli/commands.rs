@@ -2,19 +2,23 @@
 //!
 //! They are a command line of their own, because the broker's flags mean nothing to them, or another thing.
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 
-use clap::{CommandFactory, Parser};
+use clap::{CommandFactory, FromArgMatches, Parser};
 
 use super::explain;
+use super::grammar::with_synonyms;
 use super::signals::Signals;
+use super::unused_flags::warn_of_unused;
 use ottla_schemas::SchemaType;
 
-/// In the order of `ottla --help`. A command `kafka-*` has the flags of Kafka's tool of that name, and is hidden.
+/// In the order of `ottla --help`. A command `kafka-*` has the flags of Kafka's tool of that name.
 #[derive(Parser)]
 #[command(name = "ottla", version = super::VERSION, max_term_width = 100)]
 pub(super) enum ClientCommand {
     Status(super::status::StatusArgs),
+    Brokers(super::brokers::BrokersArgs),
     Topics(Box<super::topics::TopicsArgs>),
     Produce(Box<super::produce::ProduceArgs>),
     Consume(Box<super::consume::ConsumeArgs>),
@@ -40,27 +44,22 @@ pub(super) enum ClientCommand {
     Fault(super::fault::FaultArgs),
     ApiVersions(super::topics::ApiVersionsArgs),
     ClusterId(super::topics::ClusterIdArgs),
-    #[command(hide = true)]
     KafkaAcls(Box<super::kafka_acls::KafkaAclsArgs>),
-    #[command(hide = true)]
     KafkaConfigs(Box<super::kafka_configs::KafkaConfigsArgs>),
-    #[command(hide = true)]
     KafkaConsumerGroups(Box<super::kafka_consumer_groups::KafkaConsumerGroupsArgs>),
-    #[command(hide = true)]
     KafkaConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
-    #[command(hide = true)]
     KafkaConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
-    #[command(hide = true, long_about = None, about = "Read JSON lines and produce them as Avro records")]
+    #[command(long_about = None, about = "Read JSON lines and produce them as Avro records")]
     KafkaAvroConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
-    #[command(hide = true, long_about = None, about = "Consume Avro records and print them as JSON")]
+    #[command(long_about = None, about = "Consume Avro records and print them as JSON")]
     KafkaAvroConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
-    #[command(hide = true, long_about = None, about = "Read JSON lines and produce them as Protobuf records")]
+    #[command(long_about = None, about = "Read JSON lines and produce them as Protobuf records")]
     KafkaProtobufConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
-    #[command(hide = true, long_about = None, about = "Consume Protobuf records and print them as JSON")]
+    #[command(long_about = None, about = "Consume Protobuf records and print them as JSON")]
     KafkaProtobufConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
-    #[command(hide = true, long_about = None, about = "Read JSON lines and produce them as JSON Schema records")]
+    #[command(long_about = None, about = "Read JSON lines and produce them as JSON Schema records")]
     KafkaJsonSchemaConsoleProducer(Box<super::console_producer::ConsoleProducerArgs>),
-    #[command(hide = true, long_about = None, about = "Consume JSON Schema records and print them as JSON")]
+    #[command(long_about = None, about = "Consume JSON Schema records and print them as JSON")]
     KafkaJsonSchemaConsoleConsumer(Box<super::console_consumer::ConsoleConsumerArgs>),
 }
 
@@ -68,6 +67,7 @@ impl ClientCommand {
     fn run(self, signals: &Signals) -> ExitCode {
         match self {
             ClientCommand::Status(command) => command.run(),
+            ClientCommand::Brokers(command) => command.run(),
             ClientCommand::Topics(command) => command.run(),
             ClientCommand::Groups(command) => command.run(),
             ClientCommand::KafkaConsumerGroups(command) => command.run(),
@@ -109,12 +109,17 @@ impl ClientCommand {
 }
 
 /// Runs the command that the command line begins with, or prints its help; `None` if it is not in this table.
-pub(super) fn run_named() -> Option<ExitCode> {
-    let name = std::env::args_os().skip(1).take(2).find(|word| word != "help")?.into_string().ok()?;
-    ClientCommand::command().find_subcommand(&name)?;
-    let is_kafkas = name.starts_with("kafka-") || ["topics", "api-versions", "cluster-id"].contains(&name.as_str());
-    Some(match ClientCommand::try_parse() {
+pub(super) fn run_named(words: &[OsString]) -> Option<ExitCode> {
+    let name = words.iter().skip(1).take(2).find(|word| *word != "help")?.to_str()?;
+    let tree = with_synonyms(ClientCommand::command());
+    let verbs = tree.find_subcommand(name)?;
+    // Scripts rely on Kafka's exit code only for the verbs that have always had it.
+    let verb = words.iter().skip(2).find_map(|word| verbs.find_subcommand(word)).map(clap::Command::get_name);
+    let is_standard = matches!(verb, Some("alter" | "delete-records"));
+    let is_kafkas = name.starts_with("kafka-") || ["topics", "api-versions", "cluster-id"].contains(&name);
+    let matches = tree.try_get_matches_from(words).inspect(warn_of_unused);
+    Some(match matches.and_then(|matches| ClientCommand::from_arg_matches(&matches)) {
         Ok(command) => command.run(&Signals::end_the_process(false)),
-        Err(wrong) => explain(&wrong, is_kafkas),
+        Err(wrong) => explain(&wrong, is_kafkas && !is_standard),
     })
 }

@@ -17,6 +17,7 @@ use ottla_client::{
     ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, KafkaClient, QuotaKind, QuotaOwner,
 };
 use ottla_config::broker_row;
+use ottla_tools::quantities::setting_value;
 
 const OWNER: &str = "Entity";
 
@@ -24,7 +25,7 @@ const EXAMPLES: &str = "\
 Examples:
   ottla configs --topic orders
   ottla configs get --topic orders retention.ms
-  ottla configs set --topic orders retention.ms=86400000 cleanup.policy=compact,delete
+  ottla configs set --topic orders retention.ms=7d cleanup.policy=compact,delete
   ottla configs delete --topic orders retention.ms
   ottla configs set --cluster min.insync.replicas=2
   ottla configs set --user alice producer_byte_rate=1048576
@@ -62,7 +63,7 @@ pub(super) struct ConfigsArgs {
 #[derive(Subcommand)]
 enum ConfigsAction {
     /// Print settings with their values and sources.
-    #[command(visible_alias = "get")]
+    #[command(visible_aliases = ["get", "list", "ls"])]
     Describe {
         /// The settings to show [default: all]
         #[arg(value_name = "KEY")]
@@ -70,7 +71,7 @@ enum ConfigsAction {
     },
     /// Set one or more values atomically. Other settings are unchanged.
     Set {
-        /// The settings and their new values.
+        /// The settings and their new values. Durations and sizes can have a unit, such as 7d or 1GiB.
         #[arg(value_name = "KEY=VALUE", required = true, value_parser = key_and_value)]
         pairs: Vec<(String, String)>,
     },
@@ -320,10 +321,10 @@ pub(super) fn quota_change<'a>(of: &QuotaOwner, change: &'a ConfigChange) -> Res
     Ok((name, value.as_ref().map(number).transpose()?))
 }
 
-/// Parses `KEY=VALUE`.
+/// Parses `KEY=VALUE`, where a duration or a size may have a unit.
 pub(super) fn key_and_value(pair: &str) -> Result<(String, String), &'static str> {
     let (key, value) = pair.split_once('=').filter(|(key, _)| !key.trim().is_empty()).ok_or("expected KEY=VALUE")?;
-    Ok((key.trim().to_owned(), value.to_owned()))
+    Ok((key.trim().to_owned(), setting_value(key.trim(), value)))
 }
 
 fn config_row(config: &ConfigDescription) -> Vec<String> {

@@ -12,7 +12,9 @@ use super::read_text;
 use super::registry_access::{LOCAL_REGISTRY, is_registry_property, registry_of};
 use ottla_base::env::Env;
 use ottla_schemas::{JsonStyle, SchemaRef, SchemaType};
-use ottla_tools::records::{KeyOrValue, PartSchema, RecordEncoder, RecordView, SchemaLoadFailure, SchemaLoader, id_in};
+use ottla_tools::records::{
+    KeyOrValue, PartSchema, RecordEncoder, RecordView, SchemaLoadFailure, SchemaLoader, id_in, take_switch,
+};
 use ottla_tools::remote_registry::{DraftReference, SchemaDraft};
 
 const STRING_SERIALIZER: &str = "org.apache.kafka.common.serialization.StringSerializer";
@@ -33,7 +35,7 @@ impl SchemaProperties<'_> {
         });
         view.style = JsonStyle::Exact;
         let separator = self.0.remove("schema.id.separator").unwrap_or_else(|| "\t".into());
-        Ok((view, self.switch("print.schema.ids", false).then_some(separator)))
+        Ok((view, take_switch(self.0, "print.schema.ids", false).then_some(separator)))
     }
 
     /// The encoder of a producer. It registers the schemas, unless the properties say otherwise.
@@ -45,9 +47,9 @@ impl SchemaProperties<'_> {
     ) -> Result<RecordEncoder, String> {
         let schemas = self.schemas(env)?;
         let mut encoder = RecordEncoder::new(schemas.clone(), topic, JsonStyle::Exact);
-        let registers = self.switch("auto.register", true) & self.switch("auto.register.schemas", true);
+        let registers = take_switch(self.0, "auto.register", true) & take_switch(self.0, "auto.register.schemas", true);
         let (uses_latest, normalize) =
-            (self.switch("use.latest.version", false), self.switch("normalize.schemas", false));
+            (take_switch(self.0, "use.latest.version", false), take_switch(self.0, "normalize.schemas", false));
         let has_keys = self.0.get("parse.key").is_some_and(|word| word.trim().eq_ignore_ascii_case("true"));
         let has_plain_keys = match self.0.remove("key.serializer") {
             Some(class) if class.trim() != STRING_SERIALIZER => {
@@ -113,9 +115,5 @@ impl SchemaProperties<'_> {
         let properties: BTreeMap<_, _> = self.0.extract_if(.., |key, _| is_registry_property(key)).collect();
         let url = properties.get("schema.registry.url").map_or(LOCAL_REGISTRY, String::as_str);
         Ok(SchemaLoader(Ok(Arc::new(registry_of(env, url, &properties)?))))
-    }
-
-    fn switch(&mut self, name: &str, default: bool) -> bool {
-        self.0.remove(name).map_or(default, |word| word.trim().eq_ignore_ascii_case("true"))
     }
 }

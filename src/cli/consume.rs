@@ -7,6 +7,7 @@ use std::time::Duration;
 use clap::Args;
 
 use super::client::{ClientArgs, with_schema_stack};
+use super::grammar::TopicListArgs;
 use super::registry_access::RecordRegistryArgs;
 use super::signals::Signals;
 use super::streaming::{complain, output_closed, record_output, run_stream, separator, until_signal, warn};
@@ -14,23 +15,24 @@ use super::{print_error, refuse};
 use ottla_base::env::Env;
 use ottla_base::ids::WallMillis;
 use ottla_client::{ResetPolicy, TopicInterest, Visible};
+use ottla_tools::quantities::parse_span_ms;
 use ottla_tools::records::{
     ConsumeEnd, Consumption, LineLayout, LogPosition, PrintFormat, PrintedColumn, RangePlan, RangeStart,
-    RecordCondition, RecordPrinter, RecordView, StopRequest, parse_span_ms,
+    RecordCondition, RecordPrinter, RecordView, StopRequest,
 };
 
 pub(super) const ISOLATION_LEVELS: [&str; 2] = ["read_committed", "read_uncommitted"];
 const RANGE: &str = "Record selection";
 const OUTPUT: &str = "Output options";
 
-/// Consume records from a topic and print them.
+/// Consume records from topics and print them.
 ///
 /// Prints new records as they arrive, or a range selected by offset or time. Records are in order within each
 /// partition. Without --group, the command joins no consumer group and commits no offsets.
 ///
 /// A POSITION is start, end, an offset, a relative time (-90s, -15m, -2h, -7d), a timestamp with a time zone
-/// (2026-02-05T19:14:00Z), a date in UTC, or @ followed by Unix time in milliseconds. It applies to each partition. An
-/// out-of-range offset is clamped to the start or end of the partition.
+/// (2026-02-05T19:14:00Z), a date or time in UTC, or @ followed by Unix time in milliseconds. It applies to each
+/// partition. An out-of-range offset is clamped to the start or end of the partition.
 ///
 /// Exit codes: 0 success, 1 failure, 2 invalid command line, 130 or 143 interrupted before the end of the range.
 #[derive(Args)]
@@ -44,8 +46,8 @@ const OUTPUT: &str = "Output options";
   ottla consume customers --latest --decode --keys
   ottla consume orders --group billing --from-beginning --timeout 5s")]
 pub(super) struct ConsumeArgs {
-    /// The topic to consume.
-    topic: String,
+    #[command(flatten)]
+    topics: TopicListArgs,
 
     /// Start from the earliest record. With --group, this applies only to partitions without a committed offset.
     #[arg(long, short = 'b', conflicts_with_all = ["from", "last"], help_heading = RANGE)]
@@ -167,12 +169,15 @@ impl ConsumeArgs {
     }
 
     async fn consume(&self, env: &Env, signals: &Signals, plan: RangePlan) -> Result<ExitCode, String> {
-        let [client, second] = match self.group {
-            Some(_) => self.client.connect_twice(env).await?,
-            None => self.client.connect(env).await.map(|client| [client.clone(), client])?,
-        };
-        if client.topic(&self.topic).await?.is_none() {
-            return Err(format!("topic {} does not exist; list topics with `ottla topics --list`", self.topic));
+        if let Some(address) = self.topics.names().iter().find(|name| self.from_beginning && name.contains(':')) {
+            return Err(format!("invalid topic {address}: -b means --from-beginning; to specify a broker, use -B"));
+        }
+        let client = self.client.connect(env).await?;
+        // A group member needs a connection on which no Fetch request waits.
+        let second = if self.group.is_some() { self.client.connect(env).await? } else { client.clone() };
+        for topic in self.topics.names() {
+            let missing = || format!("topic {topic} does not exist; list topics with `ottla topics`");
+            client.topic(topic).await?.ok_or_else(missing)?;
         }
         let is_at_end = matches!(plan.from, RangeStart::At(LogPosition::End)) && self.group.is_none();
         if is_at_end && plan.until.is_none() && io::stdout().is_terminal() {
@@ -224,10 +229,13 @@ impl ConsumeArgs {
         {
             return Err("--from must not be after --until".into());
         }
+        if self.latest && self.topics.names().len() > 1 {
+            return Err("--latest accepts only one topic".into());
+        }
         let until = until.or(self.latest.then_some(LogPosition::End));
         let default = if self.from_beginning || until.is_some() { LogPosition::Start } else { LogPosition::End };
         Ok(RangePlan {
-            topics: TopicInterest::Listed([self.topic.clone()].into()),
+            topics: TopicInterest::Listed(self.topics.names().into_iter().map(str::to_owned).collect()),
             partitions: self.partition.clone(),
             from: self.last.map_or(RangeStart::At(from.unwrap_or(default)), RangeStart::Last),
             until: until.or((self.last.is_some() && !self.follow).then_some(LogPosition::End)),

@@ -3,12 +3,14 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use serde_json::{Value, json};
 
-use super::client::SecurityArgs;
+use super::client::{ClientArgs, run_client};
+use super::output::print_json;
 use super::{print_line, refuse};
 use ottla_base::env::Env;
 use ottla_client::Address;
-use ottla_tools::doctor::{self, Target};
+use ottla_tools::doctor::{self, ProbeReport, Target};
 
 /// Compare any Kafka broker's API versions and behavior with Kafka 4.4.
 ///
@@ -22,7 +24,7 @@ use ottla_tools::doctor::{self, Target};
 #[derive(Args)]
 pub(super) struct Doctor {
     /// The broker to probe [default: the profile's first bootstrap server, or localhost:9092]
-    #[arg(value_name = "HOST:PORT")]
+    #[arg(value_name = "HOST:PORT", conflicts_with = "bootstrap_server")]
     address: Option<String>,
 
     /// Also test writes, using a temporary topic with a random name.
@@ -33,34 +35,59 @@ pub(super) struct Doctor {
     #[arg(long)]
     write: bool,
 
+    /// Print the report as one line of JSON.
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
-    security: SecurityArgs,
+    pub client: ClientArgs,
 }
 
 impl Doctor {
     pub(super) fn run(&self) -> ExitCode {
-        let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
-            Ok(runtime) => runtime,
-            Err(failure) => return refuse(&format!("cannot initialize asynchronous I/O: {failure}"), 2),
-        };
-        let probed = async {
-            let properties = self.security.properties().map_err(|why| format!("doctor: {why}"))?;
-            let address = match &self.address {
-                Some(text) => address(text).ok_or_else(|| format!("invalid address {text}: expected host:port"))?,
-                None => properties.bootstrap(&[])?.swap_remove(0),
-            };
-            let target = Target { address, may_write: self.write };
-            let connector = properties.connector(&Env::real()).map_err(|why| format!("doctor: {why}"))?;
-            doctor::probe(&connector, &target).await
-        };
-        match runtime.block_on(probed) {
+        run_client(async |env| match Box::pin(self.probe(&env)).await {
             Err(why) => refuse(&why, 2),
             Ok(report) => {
-                print_line(&report);
+                if self.json {
+                    print_json(&report_json(&report))
+                } else {
+                    print_line(&report)
+                }
                 ExitCode::from(u8::from(!report.is_like_kafka()))
             }
-        }
+        })
     }
+
+    async fn probe(&self, env: &Env) -> Result<ProbeReport, String> {
+        let (properties, of_flag) =
+            (self.client.properties().map_err(|why| format!("doctor: {why}"))?, &self.client.bootstrap_server);
+        let address = match &self.address {
+            Some(text) => address(text).ok_or_else(|| format!("invalid address {text}: expected host:port"))?,
+            None => properties.bootstrap(of_flag)?.swap_remove(0),
+        };
+        let connector = properties.connector(env).map_err(|why| format!("doctor: {why}"))?;
+        doctor::probe(&connector, &Target { address, may_write: self.write }).await
+    }
+}
+
+fn report_json(report: &ProbeReport) -> Value {
+    let apis = report
+        .apis
+        .iter()
+        .map(|api| json!({"key": api.key, "name": api.name, "versions": api.served, "kafka_versions": api.kafka}));
+    let checks = report.checks.iter().map(|check| {
+        let (Ok(detail) | Err(detail)) = &check.outcome;
+        json!({"name": check.name, "ok": check.outcome.is_ok(), "detail": detail})
+    });
+    let features = report
+        .features
+        .iter()
+        .map(|(name, (min, max, finalized))| json!({"name": name, "versions": [min, max], "finalized": finalized}));
+    json!({
+        "ok": report.is_like_kafka(), "address": report.address,
+        "cluster": Vec::from_iter(report.cluster.iter().map(|(name, value)| json!({"name": name, "value": value}))),
+        "features": Vec::from_iter(features), "apis": Vec::from_iter(apis), "checks": Vec::from_iter(checks),
+    })
 }
 
 fn address(text: &str) -> Option<Address> {

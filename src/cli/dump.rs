@@ -62,6 +62,10 @@ fn parse_offsets(text: &str) -> Result<Range<i64>, String> {
 }
 
 impl DumpArgs {
+    pub(super) fn needs_settings(&self) -> bool {
+        ottla_offline::is_encrypted(&self.directories)
+    }
+
     pub(super) fn run(&self, load: LoadConfig<'_>) -> ExitCode {
         let request = DumpRequest {
             directories: self.directories.clone(),

@@ -8,6 +8,7 @@ use serde::Serialize;
 use serde_json::json;
 
 use super::erase::PRICE_OF_RETIRING;
+use super::grammar::TopicArg;
 use super::jobs::{JobArgs, exit_code};
 use super::output::{confirm, print_json, print_table, warn_of_silent};
 use super::streaming::run_stream;
@@ -61,16 +62,19 @@ enum EncryptionVerb {
     NewRootKey,
     /// Switch a topic to a new encryption key for new data. Existing data and backups stay readable
     Rotate {
-        /// The topic whose key to rotate
-        #[arg(long)]
-        topic: String,
+        #[command(flatten)]
+        topic: TopicArg,
     },
     /// Re-encrypt a topic with a new key and destroy its old keys. Older backups of the topic become unreadable. The
     /// command asks for confirmation
-    #[command(group(ArgGroup::new("whose").args(["topic", "deleted"]).required(true)))]
+    #[command(group(ArgGroup::new("whose").args(["name", "topic", "deleted"]).required(true)))]
     Retire {
         /// The topic whose keys to retire
-        #[arg(long)]
+        #[arg(value_name = "TOPIC")]
+        name: Option<String>,
+
+        /// The topic, as an alternative to the argument
+        #[arg(long, short)]
         topic: Option<String>,
 
         /// Destroy the encryption keys of all deleted topics. Use instead of --topic
@@ -96,13 +100,14 @@ impl EncryptionArgs {
                     print_line(ottla_encryption::new_root_key());
                     return Ok(ExitCode::SUCCESS);
                 }
-                Some(EncryptionVerb::Rotate { topic }) => (JobAction::Rotate, topic.as_str(), None),
+                Some(EncryptionVerb::Rotate { topic }) => (JobAction::Rotate, topic.name(), None),
                 Some(EncryptionVerb::RotateRoot { restarted }) => {
                     return self.rotate_root(&self.shared.connect(&env).await?, *restarted).await;
                 }
-                Some(EncryptionVerb::Retire { topic: Some(topic), .. }) => {
-                    (JobAction::Retire, topic.as_str(), Some(PRICE_OF_RETIRING))
-                }
+                Some(
+                    EncryptionVerb::Retire { topic: Some(topic), .. }
+                    | EncryptionVerb::Retire { name: Some(topic), .. },
+                ) => (JobAction::Retire, topic.as_str(), Some(PRICE_OF_RETIRING)),
                 Some(EncryptionVerb::Retire { .. }) => (JobAction::RetireDeleted, "", Some(PRICE_OF_DELETED)),
             };
             let client = self.shared.connect(&env).await?;

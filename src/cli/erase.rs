@@ -2,6 +2,7 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use clap::{ArgGroup, Args};
 
@@ -18,6 +19,7 @@ use ottla_base::timestamps::timestamp_text;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_jobs;
 use ottla_tools::receipt::{Receipt, job_text};
+use ottla_tools::records::LoadedSchema;
 
 /// What it costs to retire the keys of a topic.
 pub(super) const PRICE_OF_RETIRING: &str = "Retiring a topic's encryption keys re-encrypts the whole topic with \
@@ -40,8 +42,8 @@ const KEY_AS_WRITTEN: &str = "which would be treated as part of the key. Nothing
 ///
 /// Requires Delete on the topic. --retire-keys also requires Alter on the cluster.
 #[derive(Args)]
-#[command(group(ArgGroup::new("what").args(["topic", "order", "list"]).required(true)))]
-#[command(group(ArgGroup::new("which").args(["keys", "keys_file"]).multiple(true).requires("topic")))]
+#[command(group(ArgGroup::new("what").args(["name", "topic", "order", "list"]).required(true)))]
+#[command(group(ArgGroup::new("which").args(["key", "keys_file"]).multiple(true)))]
 #[command(after_help = "\
 Exit codes:
   0  the job completed on every broker and in tiered storage
@@ -57,12 +59,16 @@ Examples:
   ottla erase --order 7                                      # wait for the job with ID 7 and print its receipt")]
 pub(super) struct EraseArgs {
     /// The topic to erase from. All partitions are searched
-    #[arg(long, requires = "which")]
+    #[arg(value_name = "TOPIC", requires = "which")]
+    name: Option<String>,
+
+    /// The topic, as an alternative to the argument
+    #[arg(long, short, requires = "which")]
     topic: Option<String>,
 
     /// A record key to erase; can be repeated. If the subject TOPIC-key exists, the key is also serialized with each of
     /// its schemas, and those forms are erased too
-    #[arg(long = "key", value_name = "KEY", allow_hyphen_values = true)]
+    #[arg(id = "key", long, value_name = "KEY", allow_hyphen_values = true)]
     keys: Vec<String>,
 
     /// A file with one key per line. Use it to keep the keys out of your shell history
@@ -70,16 +76,16 @@ pub(super) struct EraseArgs {
     keys_file: Option<PathBuf>,
 
     /// Interpret the keys as hexadecimal, two digits per byte
-    #[arg(long, requires = "topic")]
+    #[arg(long, conflicts_with_all = ["order", "list"])]
     hex: bool,
 
     /// Also destroy the topic's encryption keys, making the topic's older backups unreadable. Only for encrypted
     /// topics; asks for confirmation
-    #[arg(long, requires = "topic")]
+    #[arg(long, conflicts_with_all = ["order", "list"])]
     retire_keys: bool,
 
     /// The ID of an existing job to wait for. Prints the job's receipt, a report of what was done
-    #[arg(long, value_name = "NUMBER")]
+    #[arg(long, visible_alias = "job", value_name = "NUMBER")]
     order: Option<u32>,
 
     /// List all jobs, including jobs started by `ottla encryption`
@@ -94,14 +100,15 @@ pub(super) struct EraseArgs {
 }
 
 impl EraseArgs {
-    pub(super) fn run(self) -> ExitCode {
+    pub(super) fn run(mut self) -> ExitCode {
+        self.topic = self.topic.take().or(self.name.take());
         with_schema_stack(|| {
             run_stream(async |env| {
                 let keys = self.read_keys()?;
                 let client = self.shared.connect(&env).await?;
                 match (&self.topic, self.order) {
                     (Some(topic), _) => self.erase(&client, topic, &keys).await.map(exit_code),
-                    (None, Some(id)) => self.shared.follow(&client, id).await.map(exit_code),
+                    (None, Some(id)) => self.follow(&client, id).await.map(exit_code),
                     (None, None) => self.print_list(&client).await.map(|()| ExitCode::SUCCESS),
                 }
             })
@@ -123,6 +130,28 @@ impl EraseArgs {
         self.shared.give_keys(client, JobAction::EraseAndRetire, topic, given).await
     }
 
+    /// Waits for an existing job. The job knows only the number of serialized forms, of which a key has at most one
+    /// for each key schema and one in plain text.
+    async fn follow(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
+        let mut receipt = self.shared.wait(client, id).await?;
+        if !receipt.warnings.is_empty() {
+            let schemas = self.key_schemas(client, &receipt.order.topic).await.map_or(0, |versions| versions.len());
+            let count = receipt.order.keys.div_ceil(schemas + 1);
+            receipt = receipt.for_keys(count);
+        }
+        self.shared.report(receipt)
+    }
+
+    /// The versions of the topic's key schema; none if no registry is known.
+    async fn key_schemas(&self, client: &KafkaClient, topic: &str) -> Result<Vec<Arc<LoadedSchema>>, String> {
+        let schemas = self.registry.schemas(&self.shared.client, client).await?;
+        if schemas.0.is_err() {
+            return Ok(Vec::new());
+        }
+        let found = client.env().timeout(LOOKUP_TIMEOUT, schemas.of_keys(topic)).await;
+        Ok(found.ok_or("the schema registry did not respond in time")??)
+    }
+
     /// The keys, and the bytes that each version of the topic's key schema gives them.
     async fn with_serialized(
         &self,
@@ -131,16 +160,10 @@ impl EraseArgs {
         keys: &[Vec<u8>],
     ) -> Result<Vec<Vec<u8>>, String> {
         let mut forms = keys.to_vec();
-        let versions = match self.registry.schemas(&self.shared.client, client).await {
-            _ if self.hex => return Ok(forms),
-            Ok(schemas) if schemas.0.is_err() => return Ok(forms),
-            Ok(schemas) => match client.env().timeout(LOOKUP_TIMEOUT, schemas.of_keys(topic)).await {
-                Some(found) => found.map_err(String::from),
-                None => Err("the schema registry did not respond in time".into()),
-            },
-            Err(why) => Err(why),
-        };
-        let versions = match versions {
+        if self.hex {
+            return Ok(forms);
+        }
+        let versions = match self.key_schemas(client, topic).await {
             Err(why) if self.registry.registry_url.is_none() => {
                 warn(&format!(
                     "cannot read the key schemas, so this job will miss keys serialized with a schema: {why}"

@@ -7,12 +7,14 @@ use clap::{Args, Subcommand, value_parser};
 use serde_json::{Value, json};
 
 use super::client::run_client;
+use super::grammar::TopicArg;
 use super::output::{print_json, print_table};
 use super::{environment, print_line, refuse};
 use ottla_base::phrases::printable;
 use ottla_dev::FAULTS_PORT;
 use ottla_peer::web::{WebRequest, send_json};
 use ottla_security::web_access::WebAccess;
+use ottla_tools::quantities::parse_span_ms;
 
 /// Longer than `ottla dev` waits for the effects of a fault, so that its reason arrives.
 const TIMEOUT: Duration = Duration::from_secs(300);
@@ -60,15 +62,16 @@ enum FaultVerb {
     Delay {
         #[command(flatten)]
         requests: FaultyRequests,
-        /// The delay in milliseconds, measured from the arrival of the request.
+        /// The delay in milliseconds, or with a unit such as 2s. It is measured from the arrival of the request.
+        #[arg(value_parser = delay_ms)]
         ms: u32,
     },
     /// Process the next requests to an API, then close the connection without responding.
     Drop(FaultyRequests),
     /// Move a partition's leadership to another replica.
     MoveLeader {
-        /// The topic.
-        topic: String,
+        #[command(flatten)]
+        topic: TopicArg,
         /// The partition.
         #[arg(long, default_value_t = 0)]
         partition: i32,
@@ -156,7 +159,7 @@ impl FaultVerb {
             FaultVerb::Delay { requests, ms } => ("/delay", requests.with(json!({ "ms": ms }))),
             FaultVerb::Drop(requests) => ("/drop", requests.with(json!({}))),
             FaultVerb::MoveLeader { topic, partition, node } => {
-                ("/move-leader", json!({ "topic": topic, "partition": partition, "node": node }))
+                ("/move-leader", json!({ "topic": topic.name(), "partition": partition, "node": node }))
             }
             FaultVerb::StopNode { node, abrupt } => ("/stop-node", json!({ "node": node, "abrupt": abrupt })),
             FaultVerb::StartNode { node } => ("/start-node", json!({ "node": node })),
@@ -178,6 +181,11 @@ impl FaultyRequests {
 }
 
 /// Prints a leader, one fault, or the nodes and all faults.
+fn delay_ms(text: &str) -> Result<u32, &'static str> {
+    let ms = text.parse().ok().or_else(|| parse_span_ms(text)?.try_into().ok());
+    ms.ok_or("expected milliseconds, or a duration such as 2s")
+}
+
 fn print(answer: &Value) {
     if let Some(leader) = answer.get("leader") {
         return print_line(format!("Node {leader} is the leader."));

@@ -31,17 +31,28 @@ const ABSENT: u8 = 3;
 ///
 /// Exit codes: 0 the key has a value, 1 failure, 2 invalid command line, 3 the key is absent or was deleted.
 #[derive(Args)]
+#[command(override_usage = "ottla get [OPTIONS] <TOPIC|--topic <TOPIC>> <KEY>")]
 #[command(after_help = r#"Examples:
   ottla get customers c-17
   ottla get accounts '{"tenant":"acme","id":7}' --json
   ottla get events --hex 00000000000004d2 --offsets --timestamps"#)]
 pub(super) struct GetArgs {
-    /// The topic to search.
-    topic: String,
+    /// The topic to search. Omit it if you use --topic.
+    #[arg(value_name = "TOPIC", allow_negative_numbers = true)]
+    first: String,
 
     /// The record key.
-    #[arg(allow_negative_numbers = true)]
-    key: String,
+    #[arg(
+        value_name = "KEY",
+        allow_negative_numbers = true,
+        required_unless_present = "topic",
+        conflicts_with = "topic"
+    )]
+    second: Option<String>,
+
+    /// The topic, as an alternative to the argument.
+    #[arg(long, short)]
+    topic: Option<String>,
 
     /// Interpret the key as hexadecimal, two digits per byte.
     #[arg(long)]
@@ -71,18 +82,26 @@ impl GetArgs {
         with_schema_stack(|| run_stream(async |env| self.get(&env).await))
     }
 
+    fn topic(&self) -> &str {
+        self.topic.as_ref().unwrap_or(&self.first)
+    }
+
+    fn key(&self) -> &str {
+        self.second.as_ref().unwrap_or(&self.first)
+    }
+
     async fn get(&self, env: &Env) -> Result<ExitCode, String> {
         let client = self.client.connect(env).await?;
         let schemas = if self.raw { None } else { Some(self.registry.schemas(&self.client, &client).await?) };
         let key = self.key_forms(schemas.as_ref()).await?;
-        let found = KeyLookup::of(&client, &self.topic, &key, self.all_partitions).await?;
+        let found = KeyLookup::of(&client, self.topic(), &key, self.all_partitions).await?;
         let all = counted(found.partition_count, "partition");
         let Some((partition, offset)) = found.position else {
             let hint = match &schemas {
                 Some(SchemaLoader(Err(_))) if !self.hex => " If the keys have a schema, specify --registry-url.",
                 _ => "",
             };
-            print_error(&format!("The key is not in topic {} (searched {all}).{hint}", self.topic));
+            print_error(&format!("The key is not in topic {} (searched {all}).{hint}", self.topic()));
             return Ok(ExitCode::from(ABSENT));
         };
         if found.is_tombstone {
@@ -92,7 +111,7 @@ impl GetArgs {
             return Ok(ExitCode::from(ABSENT));
         }
         let plan = RangePlan {
-            topics: TopicInterest::Listed([self.topic.clone()].into()),
+            topics: TopicInterest::Listed([self.topic().to_owned()].into()),
             partitions: vec![partition],
             from: RangeStart::At(LogPosition::Offset(offset)),
             until: Some(LogPosition::Offset(offset + 1)),
@@ -120,24 +139,24 @@ impl GetArgs {
     async fn key_forms(&self, schemas: Option<&SchemaLoader>) -> Result<KeyForms, String> {
         let mut forms = KeyForms::default();
         if self.hex {
-            forms.stored.insert(from_hex(&self.key).ok_or("--hex: the key is not valid hexadecimal")?);
+            forms.stored.insert(from_hex(self.key()).ok_or("--hex: the key is not valid hexadecimal")?);
             return Ok(forms);
         }
-        forms.stored.insert(self.key.clone().into_bytes());
+        forms.stored.insert(self.key().as_bytes().to_vec());
         let Some(schemas) = schemas.filter(|schemas| schemas.0.is_ok()) else { return Ok(forms) };
         let versions = schemas
-            .of_keys(&self.topic)
+            .of_keys(self.topic())
             .await
             .map_err(|why| format!("{}. To search without schemas, use --raw", String::from(why)))?;
         for schema in &versions {
-            let Some([stored, payload]) = schema.key_forms(&self.key)? else { continue };
+            let Some([stored, payload]) = schema.key_forms(self.key())? else { continue };
             forms.stored.insert(stored);
             forms.with_header.insert(payload);
         }
         if !versions.is_empty() && forms.with_header.is_empty() {
             warn(&format!(
                 "the key does not match any version of subject {}-key, so it is searched as plain text",
-                self.topic
+                self.topic()
             ));
         }
         Ok(forms)

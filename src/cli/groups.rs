@@ -28,7 +28,7 @@ const NO_FACTS: &str = "ottla: time lag, lag trends and rebalance history are un
 #[command(after_help = "Examples:
   ottla groups
   ottla groups describe billing
-  ottla groups seek billing --to -2h
+  ottla groups reset billing --to -2h
   ottla groups delete billing")]
 pub(super) struct GroupsArgs {
     #[command(subcommand)]

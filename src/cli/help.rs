@@ -7,6 +7,7 @@ use clap::{Arg, Args, Command, CommandFactory};
 use clap_complete::Shell;
 
 use super::commands::ClientCommand;
+use super::grammar::with_synonyms;
 use super::output::note_write;
 
 /// The commands that are clients, although they take the broker's flags.
@@ -19,7 +20,8 @@ Examples:
   ottla topics create orders --partitions 3
   echo hello | ottla produce orders
   ottla consume orders --from-beginning
-  ottla status --profile production              # uses ~/.config/ottla/profiles/production.properties
+  ottla -B kafka-1:9092 topics                   # short for --bootstrap-server
+  ottla --profile production status              # uses ~/.config/ottla/profiles/production.properties
 
 Use `ottla help COMMAND` for more information on a command.";
 
@@ -37,11 +39,12 @@ pub(super) struct CompletionArgs {
 
 impl CompletionArgs {
     pub(super) fn run(&self, broker: Command) -> ExitCode {
+        let broker = with_synonyms(broker);
         // The broker's flags are global, and would be offered for clients too.
         let flags: Vec<Arg> = broker.get_arguments().map(|flag| flag.clone().global(false)).collect();
         let own = listed(&broker).map(|command| command.clone().args(&flags));
         let whole = Command::new("ottla").version(env!("CARGO_PKG_VERSION")).args(&flags).subcommands(own);
-        let mut whole = whole.subcommands(listed(&ClientCommand::command()).cloned());
+        let mut whole = whole.subcommands(listed(&with_synonyms(ClientCommand::command())).cloned());
         let mut script = Vec::new();
         clap_complete::generate(self.shell, &mut whole, "ottla", &mut script);
         note_write(std::io::stdout().write_all(&script));
@@ -51,16 +54,19 @@ impl CompletionArgs {
 
 /// The broker's command line with the clients in its help, and among what it suggests for a misspelt command.
 pub(super) fn with_clients(broker: Command) -> Command {
-    let clients = ClientCommand::command();
+    let (broker, clients) = (with_synonyms(broker), with_synonyms(ClientCommand::command()));
+    let (kafkas, ottlas): (Vec<_>, Vec<_>) = listed(&clients).partition(|it| it.get_name().starts_with("kafka-"));
     let (other_clients, own): (Vec<_>, Vec<_>) = listed(&broker).partition(|it| OTHER_CLIENTS.contains(&it.get_name()));
     let style = broker.get_styles().get_header();
     let heading = |text: &str| format!("{style}{text}:{style:#}\n");
     let template = [
         "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned(),
         heading("Commands for a running cluster"),
-        lines(listed(&clients).chain(other_clients)),
+        lines(&[ottlas, other_clients].concat()),
         heading("Commands for a local broker and its data directories"),
-        lines(own.into_iter()),
+        lines(&own),
+        heading("Commands that replace Kafka's and Confluent's tools"),
+        lines(&kafkas),
         heading("Broker options"),
         "{options}{after-help}".to_owned(),
     ];
@@ -71,7 +77,9 @@ fn listed(parent: &Command) -> impl Iterator<Item = &Command> {
     parent.get_subcommands().filter(|command| !command.is_hide_set())
 }
 
-fn lines<'a>(commands: impl Iterator<Item = &'a Command>) -> String {
+fn lines(commands: &[&Command]) -> String {
+    let width = commands.iter().map(|command| command.get_name().len()).max().unwrap_or(0);
     let about = |command: &Command| command.get_about().map(ToString::to_string).unwrap_or_default();
-    commands.map(|command| format!("  {:17}{}\n", command.get_name(), about(command))).collect::<String>() + "\n"
+    commands.iter().map(|command| format!("  {:width$}  {}\n", command.get_name(), about(command))).collect::<String>()
+        + "\n"
 }

@@ -98,12 +98,8 @@ impl JobArgs {
         self.report(self.wait(client, id).await?.for_keys(count))
     }
 
-    /// Waits for a job, prints its receipt and stores it.
-    pub(super) async fn follow(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
-        self.report(self.wait(client, id).await?)
-    }
-
-    fn report(&self, receipt: Receipt) -> Result<Receipt, String> {
+    /// Prints a receipt and stores it.
+    pub(super) fn report(&self, receipt: Receipt) -> Result<Receipt, String> {
         if self.json {
             print_json(&receipt);
         } else {
@@ -127,7 +123,7 @@ impl JobArgs {
         Ok(receipt)
     }
 
-    async fn wait(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
+    pub(super) async fn wait(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
         let (env, began) = (client.env(), client.env().now());
         let mut line = ProgressLine::new("job", began);
         let mut known = None;

@@ -7,6 +7,7 @@ use clap::Args;
 
 use super::client::{ClientArgs, run_command, with_schema_stack};
 use super::erase::from_hex;
+use super::grammar::TopicArg;
 use super::output::{print_json, print_table};
 use super::print_line;
 use super::registry_access::{LOOKUP_TIMEOUT, RecordRegistryArgs};
@@ -29,8 +30,8 @@ Examples:
   ottla keys orders
   ottla keys orders --json | jq '.keys[] | select(.is_hot)'")]
 pub(super) struct KeysArgs {
-    /// The topic to sample
-    topic: String,
+    #[command(flatten)]
+    topic: TopicArg,
 
     /// Print the output as one line of JSON
     #[arg(long)]
@@ -48,7 +49,7 @@ impl KeysArgs {
         with_schema_stack(|| {
             run_command(async |env| {
                 let client = self.client.connect(&env).await?;
-                let mut found = client.hot_keys(&self.topic).await?;
+                let mut found = client.hot_keys(self.topic.name()).await?;
                 let decoded = env.timeout(LOOKUP_TIMEOUT, self.decoded(&client, &found.keys)).await.unwrap_or_default();
                 if self.json {
                     let mut json = serde_json::to_value(&found).map_err(|why| why.to_string())?;
@@ -81,7 +82,7 @@ impl KeysArgs {
         let Ok(schemas) = self.registry.schemas(&self.client, client).await else { return decoded };
         let mut known = BTreeMap::new();
         for id in framed.iter().map(|(_, key)| key.schema).collect::<BTreeSet<_>>() {
-            known.insert(id, schemas.named(id, &KeyOrValue::Key.subject(&self.topic)).await);
+            known.insert(id, schemas.named(id, &KeyOrValue::Key.subject(self.topic.name())).await);
         }
         for (at, key) in framed {
             let mut json = String::new();

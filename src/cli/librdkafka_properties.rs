@@ -35,6 +35,8 @@ const SECURITY_PACKAGE: &str = "org.apache.kafka.common.security";
 pub(super) struct TranslatedProperties {
     pub added: Vec<(String, String)>,
     pub warnings: Vec<String>,
+    /// The line of each property, also under its Java name.
+    pub lines: BTreeMap<String, usize>,
 }
 
 /// `entries` are those of `text`, as Java reads it.
@@ -85,12 +87,30 @@ pub(super) fn translate(
     if literal(IDENTIFICATION).is_some_and(|name| name == "none") {
         translated.added.push((IDENTIFICATION.into(), String::new()));
     }
-    for (key, _) in
-        UNSUPPORTED.iter().filter(|(key, usual)| literal(key).is_some_and(|it| !it.eq_ignore_ascii_case(usual)))
-    {
-        translated.warnings.push(format!("line {}: {key} is not supported and has no effect", entries[*key].line));
-    }
+    translated.warnings = warnings(entries, &literal);
+    translated.lines = lines(entries);
     Ok(translated)
+}
+
+/// About the security properties that have no effect.
+fn warnings(entries: &BTreeMap<String, PropertyEntry>, literal: &dyn Fn(&str) -> Option<String>) -> Vec<String> {
+    let is_unusual = |key: &str, usual: &str| literal(key).is_some_and(|it| !it.eq_ignore_ascii_case(usual));
+    let unsupported = UNSUPPORTED.into_iter().filter(|(key, usual)| is_unusual(key, usual));
+    let mut unused = Vec::from_iter(unsupported.map(|(key, _)| (key, "is not supported and has no effect")));
+    if literal("sasl.password").is_some() && literal("sasl.username").is_none() {
+        unused.push(("sasl.password", "has no effect without sasl.username"));
+    }
+    if !entries.contains_key("security.protocol") {
+        let logins = ["sasl.jaas.config", "sasl.username"].into_iter().filter(|key| entries.contains_key(*key));
+        unused.extend(logins.map(|key| (key, "has no effect, because security.protocol is not set")));
+    }
+    unused.into_iter().map(|(key, why)| format!("line {}: {key} {why}", entries[key].line)).collect()
+}
+
+fn lines(entries: &BTreeMap<String, PropertyEntry>) -> BTreeMap<String, usize> {
+    let renamed = RENAMED.iter().chain(&INLINED).filter_map(|(own, java)| Some((*java, entries.get(*own)?)));
+    let all = renamed.chain(entries.iter().map(|(key, entry)| (key.as_str(), entry)));
+    all.map(|(key, entry)| (key.to_owned(), entry.line)).collect()
 }
 
 #[cfg(test)]

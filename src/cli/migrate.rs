@@ -1,7 +1,7 @@
 //! `ottla migrate`: the check before a move from another cluster, and the comparison after it.
 //!
-//! Invariant: each side has its own client properties, and `OTTLA_PROFILE` names those of neither, so that no login is
-//! sent to the wrong cluster.
+//! Invariant: each side has its own client properties, and `OTTLA_PROFILE` applies only if it also selects the target,
+//! so that no credentials are sent to the wrong cluster.
 
 use std::collections::BTreeMap;
 use std::fmt::Display;
@@ -11,15 +11,15 @@ use std::process::ExitCode;
 use clap::{Args, Subcommand};
 use serde::Serialize;
 
-use super::client::{connect_with, run_client};
+use super::client::{connect_to, run_client};
 use super::output::print_json;
 use super::progress::ProgressLine;
-use super::{print_line, profiles, read_text, refuse};
+use super::streaming::warn;
+use super::{print_line, profiles, refuse};
 use ottla_base::env::Env;
 use ottla_base::phrases::{counted, grouped, printable};
 use ottla_client::KafkaClient;
 use ottla_client::migration::MigrationScope;
-use ottla_config::parse_properties;
 use ottla_security::aws_iam::IamMechanism;
 use ottla_tools::balancing::parse_rate;
 use ottla_tools::migrate::compare::{self, ComparisonPlan, ComparisonProgress, MoveMoment};
@@ -77,8 +77,12 @@ enum MigrateAction {
         source: String,
 
         /// The target cluster, which is checked for missing users and conflicting topics
-        #[arg(long, value_name = "CLUSTER", visible_alias = "bootstrap-server")]
+        #[arg(long, short = 'B', value_name = "CLUSTER", visible_alias = "bootstrap-server")]
         target: Option<String>,
+
+        /// The profile of the target cluster
+        #[arg(long, value_name = "NAME")]
+        profile: Option<String>,
 
         /// Estimate the copy time from this rate instead of measuring throughput. The rate is in bytes per second, such
         /// as 100MB
@@ -101,13 +105,16 @@ struct CompareArgs {
     /// The source cluster
     source: String,
 
-    /// The target cluster
-    #[arg(required_unless_present = "bootstrap_server")]
+    /// The target cluster [default: the profile's cluster]
     target: Option<String>,
 
     /// The target cluster, as an alternative to the TARGET argument
-    #[arg(long, value_name = "CLUSTER", conflicts_with = "target")]
+    #[arg(long, short = 'B', value_name = "CLUSTER", conflicts_with = "target")]
     bootstrap_server: Option<String>,
+
+    /// The profile of the target cluster [default: $OTTLA_PROFILE, if no target is specified]
+    #[arg(long, value_name = "NAME")]
+    profile: Option<String>,
 
     /// Compare only groups whose whole name matches one of these patterns [default: all]
     #[arg(long, value_name = "REGEX,...", value_delimiter = ',')]
@@ -162,15 +169,17 @@ impl MigrateArgs {
             let (client, properties) = connect(env, "source", cluster, self.source_config.as_deref()).await?;
             Ok::<_, String>((client, MigrationScope::of(&properties)?, IamMechanism::of(&properties).is_some()))
         };
-        let target =
-            async |cluster: &str| connect(env, "target", cluster, self.target_config.as_deref()).await.map(|it| it.0);
         match &self.action {
-            MigrateAction::Check { target: None, .. } if self.target_config.is_some() => {
+            MigrateAction::Check { target: None, profile: None, .. } if self.target_config.is_some() => {
                 Err("--target-config requires --target".into())
             }
-            MigrateAction::Check { source: from, target: to, rate } => {
+            MigrateAction::Check { source: from, target: to, profile, rate } => {
+                let has_target = to.is_some() || profile.is_some();
+                if !has_target && profiles::file_of(None) != Ok(None) {
+                    warn("no target cluster is checked; to check the cluster of OTTLA_PROFILE, specify --profile");
+                }
                 let (source, scope, uses_iam) = source(from).await?;
-                let target = if let Some(to) = to { Some(target(to).await?) } else { None };
+                let target = if has_target { Some(self.target(env, to.as_deref(), profile).await?) } else { None };
                 let mut report = check::run(&source, target.as_ref(), &topics(&scope), &scope, *rate).await?;
                 if uses_iam {
                     check::note_iam(&mut report);
@@ -178,9 +187,12 @@ impl MigrateArgs {
                 Ok(self.print(!report.is_blocked(), report))
             }
             MigrateAction::Compare(args) => {
-                let to = args.target.as_deref().or(args.bootstrap_server.as_deref()).unwrap_or_default();
+                let to = args.target.as_deref().or(args.bootstrap_server.as_deref());
+                if to.is_none() && profiles::file_of(args.profile.as_deref())?.is_none() {
+                    return Err("specify the target cluster as the second argument, or with --profile".into());
+                }
                 let (source, scope, _) = source(&args.source).await?;
-                let target = target(to).await?;
+                let target = self.target(env, to, &args.profile).await?;
                 let mut line = ProgressLine::new("compare", env.now());
                 let mut show = move |progress| line.show(env.now(), &figures(progress), Vec::new());
                 let report = compare::run(&source, &target, &args.plan(topics(&scope), scope), &mut show).await?;
@@ -188,6 +200,20 @@ impl MigrateArgs {
                 Ok(self.print(report.is_equal(), report))
             }
         }
+    }
+
+    /// Without a `cluster`, the profile selects it. With both, the profile supplies the credentials.
+    async fn target(&self, env: &Env, cluster: Option<&str>, profile: &Option<String>) -> Result<KafkaClient, String> {
+        let file = match (cluster, profile) {
+            (Some(_), None) => self.target_config.clone(),
+            _ if self.target_config.is_some() => return Err("--target-config cannot be used with a profile".into()),
+            _ => profiles::file_of(profile.as_deref())?,
+        };
+        let connected = match cluster {
+            Some(cluster) => connect(env, "target", cluster, file.as_deref()).await,
+            None => connect_to(env, None, file.as_deref()).await.map_err(|why| format!("target cluster: {why}")),
+        };
+        connected.map(|(client, _)| client)
     }
 
     fn print(&self, ok: bool, report: impl Serialize + Display) -> ExitCode {
@@ -222,26 +248,16 @@ async fn connect(
 ) -> Result<(KafkaClient, BTreeMap<String, String>), String> {
     let is_address = cluster.contains("://") || (cluster.contains(':') && !cluster.contains('/'));
     let connected = match config {
-        _ if is_address => connect_with(env, Some(cluster), config, &[]).await,
+        _ if is_address => connect_to(env, Some(cluster), config).await,
         Some(_) => Err(format!(
             "--{side}-config can be used only with a HOST:PORT address, not with the profile or file {cluster}"
         )),
-        None => async { connect_with(env, None, None, &properties_of(cluster)?).await }.await,
+        None => match profiles::file_of(Some(cluster)) {
+            Ok(file) => connect_to(env, None, file.as_deref()).await,
+            Err(why) => Err(format!("{cluster} is not a HOST:PORT address. {why}")),
+        },
     };
     connected.map_err(|why| format!("{side} cluster: {why}"))
-}
-
-/// The properties of a profile or a file, which must say where the cluster is.
-fn properties_of(profile: &str) -> Result<Vec<(String, String)>, String> {
-    let file =
-        profiles::file_of(Some(profile)).map_err(|why| format!("{profile} is not a HOST:PORT address. {why}"))?;
-    let file = file.unwrap_or_default();
-    let entries = parse_properties(&read_text(&file)?).map_err(|why| format!("{}: {why}", file.display()))?;
-    let properties: Vec<_> = entries.into_iter().map(|(key, entry)| (key, entry.value)).collect();
-    match properties.iter().any(|(key, _)| key == "bootstrap.servers") {
-        true => Ok(properties),
-        false => Err(format!("{} does not set bootstrap.servers", file.display())),
-    }
 }
 
 fn figures(ComparisonProgress { offsets, offsets_left, partitions_left }: ComparisonProgress) -> String {

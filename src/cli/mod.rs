@@ -3,6 +3,7 @@
 //! Exit codes: 0 clean shutdown, 1 the broker could not start or run, 2 the command line or a setting is wrong. The
 //! tools beside the broker have a file each; where their codes mean more, their `--help` says so.
 
+use std::ffi::OsString;
 use std::fmt::Display;
 use std::io::Write;
 use std::os::unix::ffi::OsStringExt;
@@ -16,6 +17,7 @@ mod acls;
 mod backup;
 mod balance;
 mod balancing_view;
+mod brokers;
 mod client;
 mod clients;
 mod cluster_mirrors;
@@ -26,6 +28,7 @@ mod console_producer;
 mod console_properties;
 mod console_schemas;
 mod consume;
+mod denials;
 mod dev;
 mod doctor;
 mod drain;
@@ -34,6 +37,7 @@ mod encryption;
 mod erase;
 mod fault;
 mod get;
+mod grammar;
 mod group_tables;
 mod groups;
 mod help;
@@ -63,18 +67,22 @@ mod registry_access;
 mod restore_cluster;
 mod restore_topic;
 mod roles;
+mod schema_changes;
 mod schemas;
 mod serving;
 mod signals;
 mod skip_damaged;
+mod stalls;
 mod status;
 mod storage;
 mod streaming;
 mod tier;
 mod tier_view;
+mod topic_changes;
 mod topic_verbs;
 mod topics;
 mod transactions;
+mod unused_flags;
 mod upgrade;
 mod users;
 mod verify;
@@ -132,6 +140,8 @@ enum Command {
     /// Runs the same checks as broker startup, without opening listeners or touching the data: it opens key stores,
     /// trust stores and credential files, and contacts identity providers. Exits with code 2 if the broker would fail
     /// to start with this configuration.
+    ///
+    /// To show or change the settings of a running cluster, use `ottla configs`.
     Config,
     /// Print reference documentation: apis, configuration or metrics.
     Docs {
@@ -162,20 +172,21 @@ enum Command {
 /// Runs the program.
 pub fn main() -> ExitCode {
     ottla_base::version::set_commit(env!("OTTLA_COMMIT"));
-    output::settle(commands::run_named().unwrap_or_else(run_with_broker_flags))
+    let words = grammar::with_options_last(std::env::args_os().collect(), || help::with_clients(Cli::command()));
+    output::settle(commands::run_named(&words).unwrap_or_else(|| run_with_broker_flags(&words)))
 }
 
 /// Runs the broker, or a command that takes its flags.
-fn run_with_broker_flags() -> ExitCode {
-    let matches = help::with_clients(Cli::command()).try_get_matches();
+fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
+    let matches = help::with_clients(Cli::command()).try_get_matches_from(words);
     let name = matches.as_ref().ok().and_then(|matches| matches.subcommand_name());
     // `Cli` would take the name of a client for no command, which starts the broker.
     if let Some(name) = name.filter(|name| !Command::has_subcommand(name)) {
         return refuse(&format!("{name} does not accept the broker's flags --config, --override and --data-dir"), 2);
     }
-    let cli = match matches.and_then(|matches| Cli::from_arg_matches(&matches)) {
+    let cli = match matches.inspect(unused_flags::warn_of_unused).and_then(|matches| Cli::from_arg_matches(&matches)) {
         Ok(cli) => cli,
-        Err(wrong) => return explain(&wrong, std::env::args_os().any(|word| word == "storage")),
+        Err(wrong) => return explain(&wrong, words.iter().any(|word| word == "storage")),
     };
     let is_broker = matches!(cli.command, None | Some(Command::Start));
     if let Some(Command::Dev(dev)) = &cli.command {
@@ -187,7 +198,7 @@ fn run_with_broker_flags() -> ExitCode {
             Err(refusal) => refuse(&refusal, 2),
         };
     }
-    warn_of_unused_flags(&cli);
+    unused_flags::settle_broker_flags(&cli);
     let signals = Signals::end_the_process(is_broker);
     let load = || Ok(Config::load_on(sources(&cli, environment())?, MACHINE).map_err(|e| e.to_string())?.config);
     match &cli.command {
@@ -229,25 +240,6 @@ fn run_with_broker_flags() -> ExitCode {
     }
 }
 
-/// The broker's flags are accepted before and after any of its commands, but some commands read no broker settings.
-fn warn_of_unused_flags(cli: &Cli) {
-    let advice = match cli.command {
-        Some(Command::Redrive(_) | Command::Schemas(_) | Command::Doctor(_)) => {
-            "; to select a cluster, use --profile or --command-config"
-        }
-        Some(Command::Docs { .. } | Command::Text { .. } | Command::Completion(_)) => "",
-        _ => return,
-    };
-    let flags = [
-        ("--config", cli.config.is_some()),
-        ("--override", !cli.overrides.is_empty()),
-        ("--data-dir", cli.data_dir.is_some()),
-    ];
-    for (flag, _) in flags.into_iter().filter(|(_, is_given)| *is_given) {
-        streaming::warn(&format!("{flag} is a broker option and has no effect on this command{advice}"));
-    }
-}
-
 /// Help and version, or what is wrong with the command line. Scripts that call Kafka's tools know 1 for that.
 fn explain(wrong: &clap::Error, is_kafkas: bool) -> ExitCode {
     output::note_write(wrong.print());
@@ -283,7 +275,7 @@ fn read_text(path: &Path) -> Result<String, String> {
 
 /// The environment as text. Values are read as files are: one of them may come from a script in Latin-1.
 fn environment() -> Vec<(String, String)> {
-    let text = |value: std::ffi::OsString| ottla_config::decode(&value.into_vec()).ok();
+    let text = |value: OsString| ottla_config::decode(&value.into_vec()).ok();
     std::env::vars_os().filter_map(|(name, value)| Some((name.into_string().ok()?, text(value)?))).collect()
 }
 

@@ -9,9 +9,11 @@ use std::time::Duration;
 use clap::Args;
 
 use super::client::{ClientArgs, with_schema_stack};
+use super::grammar::TopicArg;
 use super::print_error;
 use super::registry_access::RecordRegistryArgs;
 use super::signals::Signals;
+use super::stalls::{INTERRUPTIBLE, watching_stalls};
 use super::streaming::{CODECS, codec_named, complain, run_stream, separator, until_signal, warn};
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
@@ -46,8 +48,8 @@ const SUBJECT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
   echo o-17 | ottla produce orders --tombstones
   ottla consume orders --until end --json | ottla produce orders-copy --json"#)]
 pub(super) struct ProduceArgs {
-    /// The topic to produce to.
-    topic: String,
+    #[command(flatten)]
+    topic: TopicArg,
 
     /// Read this file instead of standard input.
     #[arg(long, short)]
@@ -153,28 +155,28 @@ impl ProduceArgs {
             Some(path) => Box::new(File::open(path).map_err(|error| format!("--file {}: {error}", path.display()))?),
             None => Box::new(io::stdin()),
         };
-        let client = self.client.connect(env).await?;
+        let client = self.client.connect(env).await?.with_retries(INTERRUPTIBLE);
         let handling = Box::pin(self.handling(&client)).await?;
-        let is_new = client.topic(&self.topic).await.is_ok_and(|found| found.is_none());
-        let mut producer = TopicProducer::open(&client, &self.topic, codec_named(&self.compression)).await?;
+        let is_new = client.topic(self.topic.name()).await.is_ok_and(|found| found.is_none());
+        let mut producer = TopicProducer::open(&client, self.topic.name(), codec_named(&self.compression)).await?;
         if is_new {
-            warn(&format!("topic {} did not exist and was created", self.topic));
+            warn(&format!("topic {} did not exist and was created", self.topic.name()));
         }
         producer.place_keys_by(self.partitioner()?);
         if let Some(partition) = self.partition.filter(|partition| *partition >= producer.partitions()) {
             let has = counted(producer.partitions(), "partition");
-            return Err(format!("--partition {partition}: topic {} has {has}, numbered from 0", self.topic));
+            return Err(format!("--partition {partition}: topic {} has {has}, numbered from 0", self.topic.name()));
         }
         if file.is_none() && io::stdin().is_terminal() {
             print_error("Enter one record per line. Press Ctrl-D to finish.");
         }
         let stop = StopRequest::default();
-        let produced = produce_lines(env, &mut producer, handling, input, &stop);
+        let produced = watching_stalls(&client, &stop, produce_lines(env, &mut producer, handling, input, &stop));
         if let (Err(why), signal) = until_signal(env, signals, &stop, produced).await {
             let failed = complain(&why);
             return Ok(signal.unwrap_or(failed));
         }
-        print_error(&format!("Stored {} in {}.", counted(producer.stored(), "record"), self.topic));
+        print_error(&format!("Stored {} in {}.", counted(producer.stored(), "record"), self.topic.name()));
         Ok(ExitCode::SUCCESS)
     }
 
@@ -193,7 +195,7 @@ impl ProduceArgs {
             if self.registry.registry_url.is_some() {
                 warn("records will not be serialized: add --encode to use the schemas at --registry-url");
             }
-            let subject = KeyOrValue::Value.subject(&self.topic);
+            let subject = KeyOrValue::Value.subject(self.topic.name());
             let exists = async {
                 let schemas = self.registry.schemas(&self.client, client).await.ok()?;
                 schemas.registry().ok()?.versions(&subject, false).await.ok()
@@ -206,7 +208,7 @@ impl ProduceArgs {
 
     async fn encoder(&self, client: &KafkaClient) -> Result<RecordEncoder, String> {
         let schemas = self.registry.schemas(&self.client, client).await?;
-        let mut encoder = RecordEncoder::new(schemas.clone(), &self.topic, JsonStyle::Readable);
+        let mut encoder = RecordEncoder::new(schemas.clone(), self.topic.name(), JsonStyle::Readable);
         let has_keys = self.json || self.tombstones || self.key.is_some() || self.key_separator.is_some();
         if !has_keys && (self.key_subject.is_some() || self.key_message.is_some()) {
             warn("--key-subject and --key-message have no effect, because the records have no key");
@@ -217,8 +219,10 @@ impl ProduceArgs {
             (KeyOrValue::Value, &self.subject, self.schema_version, &self.message, has_values),
         ];
         for (part, given, version, message, _) in parts.into_iter().filter(|(.., is_present)| *is_present) {
-            let (subject, is_chosen) =
-                (given.clone().unwrap_or_else(|| part.subject(&self.topic)), given.is_some() || version.is_some());
+            let (subject, is_chosen) = (
+                given.clone().unwrap_or_else(|| part.subject(self.topic.name())),
+                given.is_some() || version.is_some(),
+            );
             let Some(schema) = schemas.of_subject(&subject, version).await? else {
                 let is_last = part == KeyOrValue::Value || !has_values;
                 if is_chosen || message.is_some() || is_last && !self.json && encoder.parts[0].is_none() {

@@ -3,12 +3,15 @@
 use std::process::ExitCode;
 
 use clap::Args;
+use serde_json::{Value, json};
 
 use super::client::{ClientArgs, run_client};
+use super::grammar::TopicArg;
+use super::output::print_json;
 use super::{print_error, print_line, refuse};
 use ottla_base::phrases::printable;
 use ottla_client::Address;
-use ottla_tools::redrive::{self, Filter, RedrivePlan};
+use ottla_tools::redrive::{self, Filter, RedrivePlan, RedriveReport};
 
 /// Send records from a dead-letter topic back to their original topics.
 ///
@@ -24,11 +27,14 @@ use ottla_tools::redrive::{self, Filter, RedrivePlan};
 #[derive(Args)]
 pub(super) struct Redrive {
     #[command(flatten)]
-    client: ClientArgs,
+    pub client: ClientArgs,
 
-    /// The dead-letter topic.
+    #[command(flatten)]
+    topic: TopicArg,
+
+    /// Print the counts as one line of JSON.
     #[arg(long)]
-    topic: String,
+    json: bool,
 
     /// Show what would be sent without sending anything.
     #[arg(long)]
@@ -84,7 +90,7 @@ impl Redrive {
             let mut note = |line: &str| print_error(line);
             let (report, ended) = redrive::run(connector, &self.plan(bootstrap), &mut note).await;
             if ended.is_ok() || report.sent() + report.refused() > 0 {
-                print_line(&report);
+                if self.json { print_json(&self.report_json(&report)) } else { print_line(&report) }
             }
             match ended {
                 Err(why) => refuse(&format!("redrive: {}", printable(&why)), 1),
@@ -93,12 +99,23 @@ impl Redrive {
         })
     }
 
+    fn report_json(&self, report: &RedriveReport) -> Value {
+        let topics = report.topics().iter().map(|(topic, counts)| {
+            json!({"topic": topic, "sent": counts.sent, "skipped": counts.left_out, "rejected": counts.refused})
+        });
+        let reasons = report.reasons().iter().map(|(reason, count)| json!({"reason": reason, "count": count}));
+        json!({
+            "dry_run": self.dry_run, "sent": report.sent(), "rejected": report.refused(),
+            "topics": Vec::from_iter(topics), "rejections": Vec::from_iter(reasons),
+        })
+    }
+
     fn plan(&self, bootstrap: Vec<Address>) -> RedrivePlan {
         RedrivePlan {
             is_from_console: false,
             bootstrap,
-            memory: self.memory.clone().unwrap_or_else(|| format!("redrive-{}", self.topic)),
-            topic: self.topic.clone(),
+            memory: self.memory.clone().unwrap_or_else(|| format!("redrive-{}", self.topic.name())),
+            topic: self.topic.name().to_owned(),
             to: self.to.clone(),
             again: self.again,
             is_dry_run: self.dry_run,

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::client::{ClientArgs, run_command};
+use super::denials::remedy_lines;
 use super::output::{print_json, warn_of_silent};
 use super::{print_error, print_line};
 use ottla_admin::refusals::RefusedRequest;
@@ -116,9 +117,6 @@ fn lines_of(row: &RefusedRequest, now_ms: i64) -> Vec<String> {
         format!("  {api}: {error}, {count}, last {ago} ago"),
     ];
     lines.extend(row.is_allowed_now.then(|| "  The current ACLs allow this request.".into()));
-    for remedy in &row.remedies {
-        lines.push(format!("  {}:", remedy.purpose));
-        lines.extend(remedy.commands.iter().map(|command| format!("    {command}")));
-    }
+    lines.extend(remedy_lines(row));
     lines
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::client::{ClientArgs, ClientProperties, SecurityArgs};
+use super::client::{ClientArgs, ClientProperties};
 use super::streaming::warn;
 use super::{environment, read_text};
 use ottla_base::env::Env;
@@ -44,7 +44,8 @@ const TLS_OPTIONS: [(&str, &str); 5] = [
 #[derive(Args)]
 #[command(next_help_heading = "Registry options")]
 pub(super) struct RegistryAccessArgs {
-    /// The schema registry URL [default: the profile's schema.registry.url, or http://localhost:8081]
+    /// The schema registry URL [default: the profile's schema.registry.url, or the built-in registry of the specified
+    /// cluster, or http://localhost:8081]
     #[arg(long, global = true, visible_alias = "registry-url")]
     url: Option<String>,
 
@@ -87,7 +88,7 @@ pub(super) struct RegistryAccessArgs {
     key_password_file: Option<PathBuf>,
 
     #[command(flatten)]
-    security: SecurityArgs,
+    pub client: ClientArgs,
 }
 
 // The registry of a command that reads or writes records. A doc comment would become the help of the command.
@@ -102,24 +103,23 @@ impl RecordRegistryArgs {
     /// Fails for a registry that is configured wrongly. One that is merely unknown fails when a schema is needed.
     pub(super) async fn schemas(&self, args: &ClientArgs, client: &KafkaClient) -> Result<SchemaLoader, String> {
         let properties = args.properties()?;
-        let url = match self.registry_url.as_deref().or(properties.get(URL_KEY)) {
-            Some(url) => url.to_owned(),
-            None => {
-                let is_encrypted =
-                    properties.get("security.protocol").is_some_and(|name| name.to_uppercase().ends_with("SSL"));
-                let Some(url) = built_in_registry(client, is_encrypted).await else {
-                    let why =
-                        format!("no schema registry is known; use --registry-url, or set {URL_KEY} in the profile");
-                    return Ok(SchemaLoader(Err(why)));
-                };
-                if is_encrypted && url.starts_with("http:") {
-                    // Nobody has asked for the credentials of a TLS profile to be sent in the clear.
-                    return Ok(SchemaLoader(Ok(Arc::new(registry_of(client.env(), &url, &BTreeMap::new())?))));
-                }
-                url
-            }
+        let registry = match self.registry_url.as_deref().or(properties.get(URL_KEY)) {
+            Some(url) => Some(registry_by(client.env(), url, properties)?),
+            None => discover(client, properties).await?,
         };
-        Ok(SchemaLoader(Ok(Arc::new(registry_by(client.env(), &url, properties)?))))
+        let unknown = || format!("no schema registry is known; use --registry-url, or set {URL_KEY} in the profile");
+        Ok(SchemaLoader(registry.map(Arc::new).ok_or_else(unknown)))
+    }
+}
+
+/// The built-in registry of the client's cluster.
+async fn discover(client: &KafkaClient, properties: &ClientProperties) -> Result<Option<RemoteRegistry>, String> {
+    let is_encrypted = properties.get("security.protocol").is_some_and(|name| name.to_uppercase().ends_with("SSL"));
+    let Some(url) = built_in_registry(client, is_encrypted).await else { return Ok(None) };
+    // Nobody has asked for the credentials of a TLS profile to be sent in the clear.
+    match is_encrypted && url.starts_with("http:") {
+        true => registry_of(client.env(), &url, &BTreeMap::new()).map(Some),
+        false => registry_by(client.env(), &url, properties).map(Some),
     }
 }
 
@@ -202,15 +202,10 @@ pub(super) fn registry_of(env: &Env, urls: &str, values: &BTreeMap<String, Strin
 }
 
 impl RegistryAccessArgs {
-    /// Reads the files and variables. The error names the option.
-    pub(super) fn registry(&self, env: &Env) -> Result<RemoteRegistry, String> {
-        let properties = self.security.properties()?;
-        let of_profile = properties.get(URL_KEY).map(|url| registry_by(env, url, properties)).transpose();
-        // A mistake about another registry does not concern this command.
-        let of_profile = of_profile.or_else(|why| if self.url.is_some() { Ok(None) } else { Err(why) })?;
-        if self.url.is_none() && of_profile.is_none() && properties.get("bootstrap.servers").is_some() {
-            warn(&properties.blame(&format!("{URL_KEY} is not set, so this command uses {LOCAL_REGISTRY}")));
-        }
+    /// Reads the files and variables. The error names the option. Without `falls_back`, a profile whose registry is
+    /// unknown is an error, rather than a warning that the local registry is used.
+    pub(super) async fn registry(&self, env: &Env, falls_back: bool) -> Result<RemoteRegistry, String> {
+        let of_profile = Box::pin(self.of_profile(env, falls_back)).await?;
         let url = self.url.as_deref().or(of_profile.as_ref().map(|registry| &*registry.url)).unwrap_or(LOCAL_REGISTRY);
         let url = url.trim().trim_end_matches('/');
         let (scheme, rest) = url.split_once("://").unwrap_or_default();
@@ -231,6 +226,38 @@ impl RegistryAccessArgs {
         let access = of_profile.filter(|_| tls.is_empty()).map_or(access, |registry| registry.access.clone());
         let authorization = self.authorization()?.or_else(|| of_profile?.authorization.clone());
         Ok(RemoteRegistry { env: env.clone(), url: url.to_owned(), access, authorization })
+    }
+
+    /// The registry that the client properties name, or else that of the cluster that they or the flags name.
+    async fn of_profile(&self, env: &Env, falls_back: bool) -> Result<Option<RemoteRegistry>, String> {
+        let (properties, has_brokers) = (self.client.properties()?, !self.client.bootstrap_server.is_empty());
+        if self.url.is_some() || properties.get(URL_KEY).is_some() {
+            if has_brokers {
+                warn(&format!("--bootstrap-server has no effect, because --url or {URL_KEY} selects the registry"));
+            }
+            let registry = properties.get(URL_KEY).map(|url| registry_by(env, url, properties)).transpose();
+            // A mistake about another registry does not concern this command.
+            return registry.or_else(|why| if self.url.is_some() { Ok(None) } else { Err(why) });
+        }
+        if !has_brokers && properties.get("bootstrap.servers").is_none() {
+            return Ok(None);
+        }
+        let why = match self.client.connect(env).await {
+            Ok(client) => match discover(&client, properties).await? {
+                Some(registry) => return Ok(Some(registry)),
+                None => "it has none, or you lack DescribeConfigs on the cluster".to_owned(),
+            },
+            Err(why) => why.lines().next().unwrap_or_default().to_owned(),
+        };
+        let why = format!("cannot find the built-in schema registry of {}: {why}", self.client.cluster_name());
+        if has_brokers || !falls_back {
+            return Err(format!("{why}. Specify the registry with --url"));
+        }
+        warn(&format!(
+            "{why}. {}",
+            properties.blame(&format!("{URL_KEY} is not set, so this command uses {LOCAL_REGISTRY}"))
+        ));
+        Ok(None)
     }
 
     fn authorization(&self) -> Result<Option<Secret>, String> {

@@ -5,9 +5,12 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Args;
+use serde_json::json;
 
 use super::client::{ClientArgs, run_client};
+use super::configs::key_and_value;
 use super::offline_keys::{KeyRingArgs, LoadConfig};
+use super::output::print_json;
 use super::progress::with_progress;
 use super::{print_error, print_line, refuse};
 use ottla_admin::jobs::JobPageInquiry;
@@ -37,29 +40,34 @@ pub(super) struct RestoreTopic {
     topic: String,
 
     #[command(flatten)]
-    client: ClientArgs,
+    pub client: ClientArgs,
 
     /// Restore the topic under this name.
     #[arg(long = "as", value_name = "NEW_NAME")]
     new_name: Option<String>,
 
     /// Override a topic setting from the backup, such as retention.ms=-1; can be repeated.
-    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = setting)]
+    #[arg(long = "set", value_name = "KEY=VALUE", value_parser = key_and_value)]
     settings: Vec<(String, String)>,
 
     /// Do not restore consumer group offsets.
     #[arg(long)]
     no_groups: bool,
 
+    /// Print the result as one line of JSON.
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     rings: KeyRingArgs,
 }
 
-fn setting(pair: &str) -> Result<(String, String), &'static str> {
-    pair.split_once('=').map(|(key, value)| (key.trim().to_owned(), value.to_owned())).ok_or("expected KEY=VALUE")
-}
-
 impl RestoreTopic {
+    /// The broker's settings only provide the root key of encrypted backups.
+    pub(super) fn needs_settings(&self) -> bool {
+        ottla_offline::is_encrypted(&self.backups)
+    }
+
     pub(super) fn run(&self, load: LoadConfig<'_>) -> ExitCode {
         let keys = match self.rings.keys_of(&self.backups, load) {
             Ok(keys) => keys,
@@ -102,7 +110,12 @@ impl RestoreTopic {
             print_error(&format!("ottla: restore-topic: {line}"));
         }
         let (name, partitions) = (self.name(), backup.logs.len());
-        print_line(format!("restored {name}: {partitions} partitions, {records} records, offsets of {groups} groups"));
+        let summary =
+            format!("restored {name}: {partitions} partitions, {records} records, offsets of {groups} groups");
+        match self.json {
+            true => print_json(&json!({"topic": name, "partitions": partitions, "records": records, "groups": groups})),
+            false => print_line(summary),
+        }
         if refused_groups.is_empty() {
             return ExitCode::SUCCESS;
         }

@@ -1,4 +1,4 @@
-//! `ottla schemas`: list, show, register and check the schemas of any registry.
+//! `ottla schemas`: list, show, register, check and delete the schemas of any registry.
 //!
 //! Invariant: no text from a registry reaches the terminal with a character that a terminal would act on.
 
@@ -11,17 +11,19 @@ use serde_json::Value;
 
 use super::client::run_client;
 use super::registry_access::RegistryAccessArgs;
+use super::schema_changes::{CompatibilityArgs, DeleteSchemaArgs, with_imports};
 use super::{print_error, print_line, read_text, refuse};
 use ottla_tools::remote_registry::{DraftReference, RemoteFailure, RemoteRegistry, SchemaDraft};
 
-/// List, show, register and check schemas in any Confluent-compatible registry.
+/// Manage the schemas of any Confluent-compatible registry.
 ///
 /// A subject is a named, versioned history of schemas. Serializers use the subject TOPIC-value for a topic's values and
 /// TOPIC-key for its keys. Records refer to their schema by ID. A new version must be compatible with earlier versions;
 /// by default, it must be able to read data written with the latest version.
 ///
 /// Exit codes: 0 success or compatible, 1 the schema is incompatible or invalid, 2 invalid command line or file, 3 the
-/// registry is unreachable, denied access, or did not find the requested item.
+/// registry is unreachable, denied access, or did not find the requested item. The subcommands delete and compatibility
+/// exit with code 1 instead of 3.
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct SchemasArgs {
@@ -33,14 +35,16 @@ pub(super) struct SchemasArgs {
     json: bool,
 
     #[command(flatten)]
-    access: RegistryAccessArgs,
+    pub access: RegistryAccessArgs,
 }
 
 const EXAMPLES: &str = "\
 Examples:
   ottla schemas register orders-value order.avsc
   ottla schemas check orders-value order.avsc
-  ottla schemas register orders-value order.proto --reference common/money.proto
+  ottla schemas register orders-value order.proto    # also registers the files that it imports
+  ottla schemas compatibility orders-value --set FULL
+  ottla schemas delete orders-value 3
   ottla schemas show orders-value > order.avsc
   ottla schemas list --url https://registry.example:8081 --user alice --password-file secret";
 
@@ -85,6 +89,10 @@ enum SchemasAction {
     /// Register a schema as the next version of a subject, and print its ID.
     ///
     /// If the subject already has this schema, nothing is changed and the existing ID is printed.
+    ///
+    /// The files that a .proto file imports are searched in its directory and that directory's parents. Each is
+    /// registered first, with its import path as the subject, unless --reference names it.
+    #[command(visible_aliases = ["create", "add"])]
     Register(DraftArgs),
     /// Check whether a schema is compatible with a subject, without registering it.
     Check {
@@ -96,6 +104,8 @@ enum SchemasAction {
         #[arg(long, value_name = "VERSION")]
         against: Option<u32>,
     },
+    Delete(DeleteSchemaArgs),
+    Compatibility(CompatibilityArgs),
 }
 
 #[derive(Args)]
@@ -134,7 +144,7 @@ enum DraftFormat {
 struct VersionArg(Option<u32>);
 
 /// The exit code of a command that failed, and the reason.
-struct SchemasFailure(u8, String);
+pub(super) struct SchemasFailure(pub u8, pub String);
 
 impl From<RemoteFailure> for SchemasFailure {
     fn from(failure: RemoteFailure) -> SchemasFailure {
@@ -151,9 +161,13 @@ impl From<String> for SchemasFailure {
 
 impl SchemasArgs {
     pub(super) fn run(&self) -> ExitCode {
+        // The other subcommands keep their exit codes, and their fallback to the local registry, for existing scripts.
+        let is_standard = matches!(self.action, SchemasAction::Delete(_) | SchemasAction::Compatibility(_));
         run_client(async |env| {
-            let ended = async { self.act(&self.access.registry(&env)?).await };
-            ended.await.unwrap_or_else(|SchemasFailure(code, why)| refuse(&format!("schemas: {}", shown(&why)), code))
+            let ended = async { self.act(&self.access.registry(&env, !is_standard).await?).await };
+            Box::pin(ended).await.unwrap_or_else(|SchemasFailure(code, why)| {
+                refuse(&format!("schemas: {}", shown(&why)), if is_standard { 1 } else { code })
+            })
         })
     }
 
@@ -172,15 +186,21 @@ impl SchemasArgs {
                 (registry.version(subject.as_deref().unwrap_or_default(), number.0, *deleted).await?, print_schema)
             }
             SchemasAction::Register(draft) => {
-                (registry.register(&draft.subject, &draft.read()?).await?, |answer| print_line(facts(answer)))
+                let schema = with_imports(registry, draft.read()?, &draft.file, true).await?;
+                (registry.register(&draft.subject, &schema).await?, |answer| print_line(facts(answer)))
             }
             SchemasAction::Check { draft, against } => {
-                let verdict = registry.check(&draft.subject, &draft.read()?, *against).await?;
+                let schema = with_imports(registry, draft.read()?, &draft.file, false).await?;
+                let verdict = registry.check(&draft.subject, &schema, *against).await?;
                 // A misspelt subject takes every schema.
                 if is_compatible(&verdict) && registry.lacks(&draft.subject).await {
                     print_error(&format!("subject {} has no version to compare with", shown(&draft.subject)));
                 }
                 (verdict, print_verdict)
+            }
+            SchemasAction::Delete(delete) => (delete.run(registry).await?, print_deletion),
+            SchemasAction::Compatibility(level) => {
+                (level.run(registry).await?, |answer| print_line(plain(&answer["compatibilityLevel"])))
             }
         };
         if self.json {
@@ -280,6 +300,13 @@ fn print_schema(entry: &Value) {
     }
     let with_tabs = |line: &str| line.split('\t').map(shown).collect::<Vec<_>>().join("\t");
     entry["schema"].as_str().unwrap_or_default().lines().map(with_tabs).for_each(print_line);
+}
+
+fn print_deletion(deletion: &Value) {
+    let versions = Vec::from_iter(entries(&deletion["versions"]).map(plain));
+    let verb = if deletion["permanent"] == true { "Permanently deleted" } else { "Soft-deleted" };
+    let noun = if versions.len() == 1 { "version" } else { "versions" };
+    print_line(format!("{verb} {noun} {} of subject {}.", versions.join(", "), plain(&deletion["subject"])));
 }
 
 fn print_verdict(verdict: &Value) {

@@ -5,6 +5,7 @@ use std::process::ExitCode;
 use clap::Args;
 
 use super::client::{ClientArgs, run_command};
+use super::grammar::TopicArg;
 use super::output::print_json;
 use super::print_line;
 use ottla_admin::damage::SkipDamaged;
@@ -29,12 +30,11 @@ Examples:
   ottla skip-damaged --topic orders --partition 3
   ottla skip-damaged --topic orders --partition 3 --force")]
 pub(super) struct SkipDamagedArgs {
-    /// The topic
-    #[arg(long)]
-    topic: String,
+    #[command(flatten)]
+    topic: TopicArg,
 
     /// The partition
-    #[arg(long, value_parser = clap::value_parser!(PartitionIndex).range(0..))]
+    #[arg(long, short, value_parser = clap::value_parser!(PartitionIndex).range(0..))]
     partition: PartitionIndex,
 
     /// Discard the damaged records even if an offline replica might have an intact copy to repair them from
@@ -53,8 +53,8 @@ impl SkipDamagedArgs {
     pub(super) fn run(self) -> ExitCode {
         run_command(async |env| {
             let client = self.client.connect(&env).await?;
-            let (topic, partition) = (&self.topic, self.partition);
-            let request = SkipDamaged { topic: topic.clone(), partition, is_forced: self.force };
+            let (topic, partition) = (self.topic.name(), self.partition);
+            let request = SkipDamaged { topic: topic.to_owned(), partition, is_forced: self.force };
             let skipped = client.ask(Destination::Leader(topic, partition), &request).await.map_err(|error| {
                 let reason = match error {
                     ClientError::Refused { refusal, .. } if !refusal.message.is_empty() => {

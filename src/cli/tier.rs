@@ -6,7 +6,7 @@ use std::time::Duration;
 use clap::{Args, Subcommand};
 
 use super::client::{ClientArgs, run_command};
-use super::output::confirm;
+use super::output::{confirm, print_json};
 use super::print_line;
 use super::progress::ProgressLine;
 use ottla_admin::tier::RebuildTier;
@@ -41,6 +41,10 @@ enum TierVerb {
         #[arg(long, short = 'y')]
         yes: bool,
 
+        /// Print the result as one line of JSON
+        #[arg(long)]
+        json: bool,
+
         #[command(flatten)]
         client: ClientArgs,
     },
@@ -48,7 +52,7 @@ enum TierVerb {
 
 impl TierArgs {
     pub(super) fn run(self) -> ExitCode {
-        let TierVerb::Rebuild { yes, client: connection } = self.verb;
+        let TierVerb::Rebuild { yes, json, client: connection } = self.verb;
         run_command(async |env| {
             let (client, cluster) = (connection.connect(&env).await?, connection.cluster_name());
             confirm(
@@ -73,6 +77,9 @@ impl TierArgs {
                 env.sleep(POLL_PAUSE).await;
                 progress = client.ask(node, &RebuildTier { starts: false }).await?;
             }
+            if json {
+                print_json(&serde_json::json!({"missing_ranges": progress.missing_ranges}));
+            }
             if progress.missing_ranges > 0 {
                 let ranges = counted(progress.missing_ranges, "offset range");
                 return Err(format!(
@@ -81,7 +88,9 @@ impl TierArgs {
                      to and including the last missing offset"
                 ));
             }
-            print_line("The manifest was rebuilt. No offsets are missing.");
+            if !json {
+                print_line("The manifest was rebuilt. No offsets are missing.");
+            }
             Ok(())
         })
     }

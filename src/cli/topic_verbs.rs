@@ -1,19 +1,19 @@
-//! `ottla topics list`, `create`, `describe` and `delete`. Sizes are Ottla's facts; with Kafka they are left out.
+//! The verbs of `ottla topics`, and those that only read. Sizes are Ottla's facts; with Kafka they are left out.
 
 use std::collections::BTreeMap;
 
 use clap::Subcommand;
-use serde_json::{Value, json};
+use serde_json::json;
 
 use super::client::ClientArgs;
-use super::configs::key_and_value;
-use super::output::{confirm, print_json, print_table, warn_of_silent};
+use super::grammar::TopicListArgs;
+use super::output::{print_json, print_table, warn_of_silent};
+use super::topic_changes::{AlterTopicsArgs, CreateTopicsArgs, DeleteRecordsArgs, DeleteTopicsArgs, TopicChange};
 use super::{print_error, print_line};
 use ottla_base::env::Env;
-use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex};
-use ottla_base::phrases::{byte_size, counted};
-use ottla_client::{ClientError, KafkaClient, PartitionName, TopicDescription, TopicPlan, Visible};
+use ottla_base::phrases::{byte_size, printable};
+use ottla_client::{ClientError, KafkaClient, PartitionName, TopicDescription, Visible};
 
 #[derive(Subcommand)]
 pub(super) enum TopicVerb {
@@ -23,73 +23,46 @@ pub(super) enum TopicVerb {
         #[arg(long)]
         internal: bool,
     },
-    /// Create a topic.
-    Create {
-        /// The topic name.
-        name: String,
-
-        /// The number of partitions [default: the broker's num.partitions]
-        #[arg(long, short = 'p', value_name = "N", value_parser = clap::value_parser!(i32).range(1..))]
-        partitions: Option<i32>,
-
-        /// The number of replicas per partition [default: the broker's default.replication.factor]
-        #[arg(long, short = 'r', value_name = "N", value_parser = clap::value_parser!(i16).range(1..))]
-        replication_factor: Option<i16>,
-
-        /// A topic setting; can be repeated.
-        #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = key_and_value)]
-        settings: Vec<(String, String)>,
-
-        /// Succeed without changes if the topic already exists.
-        #[arg(long)]
-        if_not_exists: bool,
-    },
-    /// Show a topic's partitions. For its settings, use `ottla configs --topic NAME`.
-    Describe { name: String },
-    /// Delete a topic and all its records.
-    Delete {
-        /// The topic name.
-        name: String,
-
-        /// Do not ask for confirmation.
-        #[arg(long, short = 'y')]
-        yes: bool,
-    },
+    Create(CreateTopicsArgs),
+    /// Show the partitions of topics. For a topic's settings, use `ottla configs --topic NAME`.
+    Describe(TopicListArgs),
+    Alter(AlterTopicsArgs),
+    Delete(DeleteTopicsArgs),
+    DeleteRecords(DeleteRecordsArgs),
 }
 
 impl TopicVerb {
     pub(super) async fn run(&self, env: &Env, cluster: &ClientArgs, json: bool) -> Result<(), String> {
         let client = cluster.connect(env).await?;
-        let report = |sentence: String, value: Value| if json { print_json(&value) } else { print_line(sentence) };
+        let change = TopicChange { client: &client, cluster: cluster.cluster_name(), json };
         match self {
-            TopicVerb::List { internal } => list(&client, *internal, json).await?,
-            TopicVerb::Describe { name } => describe(&client, &find(&client, name).await?, json).await,
-            TopicVerb::Create { name, partitions, replication_factor, settings, if_not_exists } => {
-                let (partitions, replicas, settings) = (*partitions, *replication_factor, settings.clone());
-                let plan = TopicPlan { name: name.clone(), partitions, replicas, settings, assignment: Vec::new() };
-                let (sentence, is_created) = match client.create_topic(&plan).await {
-                    Ok(()) => (format!("Created topic {name}."), true),
-                    Err(error) if *if_not_exists && error.code() == ErrorCode::TopicAlreadyExists => {
-                        (format!("Topic {name} already exists."), false)
+            TopicVerb::List { internal } => list(&client, *internal, json).await,
+            TopicVerb::Describe(names) => {
+                let topics = find_all(&client, names).await?;
+                for (place, topic) in topics.iter().enumerate() {
+                    if topics.len() > 1 && !json {
+                        print_line(format!("{}Topic {}", if place > 0 { "\n" } else { "" }, printable(&topic.name)));
                     }
-                    Err(error) => return Err(error.into()),
-                };
-                report(sentence, json!({"topic": name, "created": is_created}));
+                    describe(&client, topic, json).await;
+                }
+                Ok(())
             }
-            TopicVerb::Delete { name, yes } => {
-                let partitions = counted(find(&client, name).await?.partitions.len(), "partition");
-                let cluster = cluster.cluster_name();
-                confirm(&format!("Delete topic {name} ({partitions}) and all its records from {cluster}?"), *yes)?;
-                client.delete_topics(std::slice::from_ref(name)).await?;
-                report(format!("Deleted topic {name}."), json!({"topic": name, "deleted": true}));
-            }
+            TopicVerb::Create(args) => change.create(args).await,
+            TopicVerb::Alter(args) => change.alter(args).await,
+            TopicVerb::Delete(args) => change.delete(args).await,
+            TopicVerb::DeleteRecords(args) => Box::pin(change.delete_records(args)).await,
         }
-        Ok(())
     }
 }
 
-async fn find(client: &KafkaClient, name: &str) -> Result<TopicDescription, String> {
-    client.describe_topics(Some(&[name]), false).await?.pop().ok_or_else(|| format!("topic {name} does not exist"))
+/// The topics in the given order. The error names the first that does not exist.
+pub(super) async fn find_all(client: &KafkaClient, names: &TopicListArgs) -> Result<Vec<TopicDescription>, String> {
+    let mut topics = Vec::new();
+    for name in names.names() {
+        let found = client.describe_topics(Some(&[name]), false).await?.pop();
+        topics.push(found.ok_or_else(|| format!("topic {name} does not exist"))?);
+    }
+    Ok(topics)
 }
 
 async fn list(client: &KafkaClient, with_internal: bool, json: bool) -> Result<(), String> {

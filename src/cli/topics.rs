@@ -12,13 +12,13 @@ use ottla_base::env::Env;
 use ottla_client::{Connector, TopicPlan};
 use ottla_tools::kafka_tools::{DescribeFilter, Entry, api_versions};
 
-/// List, create, describe and delete topics.
+/// List, create, describe, alter and delete topics, and delete records.
 ///
 /// Without a subcommand, the topics are listed. The flags of kafka-topics.sh are accepted in place of a subcommand.
 /// With those flags, the output matches that of kafka-topics.sh, and the command waits up to a minute for a broker to
 /// respond.
 ///
-/// Exit codes: 0 success, 1 failure.
+/// Exit codes: 0 success, 1 failure or invalid command line (2 for an invalid alter or delete-records command line).
 #[derive(Args)]
 #[command(infer_long_args = true, after_help = EXAMPLES)]
 pub(super) struct TopicsArgs {
@@ -39,8 +39,10 @@ pub(super) struct TopicsArgs {
 const EXAMPLES: &str = "\
 Examples:
   ottla topics
-  ottla topics create orders --partitions 3 --config retention.ms=86400000
-  ottla topics describe orders
+  ottla topics create orders --partitions 3 --config retention.ms=7d
+  ottla topics describe orders payments
+  ottla topics alter orders --partitions 6
+  ottla topics delete-records orders --before -2d
   ottla topics --bootstrap-server kafka:9092 --create --if-not-exists --topic orders --partitions 3";
 
 #[derive(Args, Default, PartialEq)]
@@ -235,6 +237,10 @@ impl ApiVersionsArgs {
 #[derive(Args)]
 #[command(infer_long_args = true)]
 pub(super) struct ClusterIdArgs {
+    /// Print the output as JSON.
+    #[arg(long)]
+    json: bool,
+
     #[command(flatten)]
     client: ClientArgs,
 }
@@ -242,7 +248,8 @@ pub(super) struct ClusterIdArgs {
 impl ClusterIdArgs {
     pub(super) fn run(&self) -> ExitCode {
         print_answer(&self.client, KAFKAS_WAIT, async |_, entry| {
-            Ok(format!("Cluster ID: {}", entry.cluster_id().await?))
+            let id = entry.cluster_id().await?;
+            Ok(if self.json { serde_json::json!({"cluster_id": id}).to_string() } else { format!("Cluster ID: {id}") })
         })
     }
 }

@@ -50,7 +50,7 @@ enum TransactionsAction {
         producer_id: ProducerId,
 
         /// Do not ask for confirmation
-        #[arg(long)]
+        #[arg(long, short)]
         yes: bool,
     },
 }

@@ -55,6 +55,10 @@ pub(super) struct Verify {
 }
 
 impl Verify {
+    pub(super) fn needs_settings(&self) -> bool {
+        self.receipt.is_some() || !self.without_keys && ottla_offline::is_encrypted(&self.directories)
+    }
+
     pub(super) fn run(&self, load: LoadConfig<'_>) -> ExitCode {
         if let Some(receipt) = &self.receipt {
             let Verify { ref directories, ref rings, json, ignore_object_versions, .. } = *self;

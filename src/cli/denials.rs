@@ -1,0 +1,70 @@
+//! Explains the authorization error of a command that failed.
+//!
+//! Invariant: a broker is asked only after it has denied a request, and it decides what the user may see.
+
+use std::cell::RefCell;
+use std::time::Duration;
+
+use super::print_error;
+use ottla_admin::refusals::RefusedRequest;
+use ottla_base::phrases::printable;
+use ottla_client::{ClientError, KafkaClient, take_denial};
+
+const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
+
+thread_local! {
+    /// The clients of the command that runs on this thread.
+    static WATCHED: RefCell<Vec<WatchedClient>> = const { RefCell::new(Vec::new()) };
+}
+
+/// A client, and who it is as far as its properties tell.
+pub(super) struct WatchedClient {
+    pub client: KafkaClient,
+    pub client_id: String,
+    pub principal: Option<String>,
+}
+
+pub(super) fn watch(client: WatchedClient) {
+    WATCHED.with_borrow_mut(|watched| watched.push(client));
+}
+
+/// Releases the watched clients. If the command has failed, first explains the last request that was denied to each.
+pub(super) async fn finish(has_failed: bool) {
+    for watched in WATCHED.take().into_iter().filter(|_| has_failed) {
+        let Some(denial) = take_denial(&watched.client) else { continue };
+        watched.explanation(&denial).await.iter().for_each(|line| print_error(&printable(line)));
+    }
+}
+
+impl WatchedClient {
+    async fn explanation(&self, denial: &ClientError) -> Vec<String> {
+        let found = self.client.env().timeout(LOOKUP_TIMEOUT, self.client.refusals()).await.and_then(Result::ok);
+        // The newest is first.
+        match found.iter().flat_map(|found| &found.refusals).find(|row| self.is_about(denial, row)) {
+            Some(row) => std::iter::once(format!("{}.", row.reason)).chain(remedy_lines(row)).collect(),
+            None => {
+                let principal = self.principal.as_deref().unwrap_or("this client's principal");
+                vec![format!("Check the ACLs of {principal}: {denial}.")]
+            }
+        }
+    }
+
+    fn is_about(&self, denial: &ClientError, row: &RefusedRequest) -> bool {
+        let ClientError::Refused { refusal, .. } = denial else { return false };
+        !row.is_allowed_now
+            && row.client_id == self.client_id
+            && row.error == refusal.code.name()
+            && self.principal.as_ref().is_none_or(|principal| *principal == row.principal)
+            && (row.resource_type == "CLUSTER" || refusal.subject.contains(&row.resource))
+    }
+}
+
+/// The commands that would allow a request, indented below their purposes.
+pub(super) fn remedy_lines(row: &RefusedRequest) -> Vec<String> {
+    let mut lines = Vec::new();
+    for remedy in &row.remedies {
+        lines.push(format!("  {}:", remedy.purpose));
+        lines.extend(remedy.commands.iter().map(|command| format!("    {command}")));
+    }
+    lines
+}
