@@ -14,7 +14,7 @@ from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 COMMANDS = ("topics produce consume groups configs acls users roles status clients refusals api-versions cluster-id "
-            "schemas redrive start backup completion").split()
+            "schemas redrive start backup completion kafka-console-consumer kafka-avro-console-producer").split()
 
 
 def _ottla(*words: str, code: int = 0, **variables: str) -> str:
@@ -46,7 +46,7 @@ def _completed(line: str) -> list[str]:
 def test_help_and_completion() -> None:
     """Every command is listed and explained; bash completes commands and flags; lost output is a failure."""
     listed = re.findall(r"^  ([a-z-]+)  +[A-Z]", _ottla("--help"), re.MULTILINE)
-    assert set(COMMANDS) <= set(listed) and not any(name.startswith("kafka-") for name in listed), listed
+    assert set(COMMANDS) <= set(listed), listed
     for name in listed:
         assert f"Usage: ottla {name}" in _ottla("help", name), name
     assert "--data-dir" not in _ottla("help", "configs", "set")

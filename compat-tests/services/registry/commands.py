@@ -187,7 +187,8 @@ def test_manual(work: Path) -> None:
         start = script_of("Enabling the registry", first).strip().removeprefix("ottla")
         assert start and start in " ".join(first.node().target.command(first.node())), start
         printed = follow(script_of("From the command line", first), first)
-        assert "address\norders-value\n" in printed and "refused:" in printed and printed.endswith("}compatible\n")
+        assert "address\norders-value\n" in printed and "refused:" in printed and "NONE\ncompatible\n" in printed
+        assert printed.endswith("Soft-deleted version 1 of subject refunds-value.\n")
         assert "InvalidRecordException" in follow(script_of("Validation in the broker", first), first)
         same(consume(first, "orders"), [])
         Registry(first).add(":.x:a/b", proto("message M {}"))

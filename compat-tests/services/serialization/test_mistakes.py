@@ -78,3 +78,25 @@ def test_a_librdkafka_profile_selects_brokers_and_registry(work: Path) -> None:
         profile.write_text("\n".join([*lines[:-1], "schema.registry.url=https://127.0.0.1:1"]))
         other = ["--url", site.url("registry"), "--ca-file", site.authority]
         assert "--user" in shop.ottla("schemas", "list", *other, profile=profile, code=3).err, "the password was sent"
+
+
+def test_errors_in_a_profile_name_their_line(work: Path) -> None:
+    with Site(work, secured=True) as site:
+        shop, profile = Shop(site), work / "staging.properties"
+        clean = (f"# staging\nbootstrap.servers={site.bootstrap}\nsecurity.protocol=SASL_PLAINTEXT\n"
+                 f"sasl.mechanisms=PLAIN\nsasl.username=admin\nsasl.password={password('admin')}\n")
+        for old, new, said in (("SASL_PLAINTEXT", '"SASL_PLAINTEXT"', "(line 3)"), ("=PLAIN", "=PLAIN.", "(line 4)"),
+                               ("servers=", "servers=x,", "(line 2)"), ("-secret", "-Secret", "are on line 6"),
+                               ("sasl.username", "#", "line 6: sasl.password has no effect"),
+                               ("security.protocol", "#", "line 5: sasl.username has no effect")):
+            profile.write_text(clean.replace(old, new))
+            assert said in shop.ottla("topics", profile=profile, code=1).err
+        profile.write_text("")
+        said = shop.ottla("schemas", "list", "--url", site.url("registry"), profile=profile, code=3).err
+        assert "does not select a cluster" in said
+
+
+def test_a_timestamp_may_have_a_blank_before_the_time(shop: Shop) -> None:
+    shop.create("blank")
+    shop.ottla("produce", "blank", "--json", given='{"value":"v","timestamp":"2020-01-01 01:00:00+01:00"}')
+    assert [message.timestamp()[1] for message in shop.stored("blank")] == [1_577_836_800_000]

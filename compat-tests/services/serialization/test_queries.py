@@ -60,6 +60,8 @@ def test_keys_with_schemas(shop: Shop) -> None:
     assert shop.ottla("get", "orders", '{"id": "o-7"}').out == "o-7 v1\n"
     erased = shop.ottla("erase", "--topic", "orders", "--key", '{"id":"o-7"}', "--timeout", "2m")
     assert "warning" not in erased.err
+    (job,) = shop.ottla("erase", "--list", "--json").lines[0]
+    assert "warning" not in shop.ottla("erase", "--order", job["order"]["id"]).err
     assert set(shop.ottla("consume", "orders", "--until", "end").out.splitlines()) == {"o-8 v0", "o-8 v1"}
     shop.register("names-key", '"string"')
     shop.ottla("produce", "names", "--encode", "-K", ":", given="order-7:a\n8:b\n")
