@@ -284,6 +284,9 @@ impl RegistryAccessArgs {
                 ("ssl.keystore.key", read_text(key)?),
             ]),
         }
+        if self.cert_file.is_none() && self.key_password_file.is_some() {
+            warn("--key-password-file has no effect without --cert-file");
+        }
         if self.cert_file.is_some()
             && let Some(password) = secret(None, self.key_password_file.as_ref(), "OTTLA_REGISTRY_KEY_PASSWORD")?
         {
