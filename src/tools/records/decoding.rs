@@ -12,7 +12,7 @@ use super::filter::{KeyOrValue, RecordCondition};
 use super::record::ShownRecord;
 use super::schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader};
 use ottla_base::env::Env;
-use ottla_schemas::{Framed, JsonStyle, SchemaRef};
+use ottla_schemas::{Framed, JsonStyle, SchemaRef, SchemaType};
 
 /// Most schemas that are kept, and most different warnings.
 const KNOWN_MAX: usize = 1000;
@@ -34,6 +34,18 @@ pub struct RecordView {
     known: BTreeMap<(KeyOrValue, SchemaRef), SchemaOutcome>,
     warn: fn(&str),
     warned: BTreeSet<(KeyOrValue, SchemaRef)>,
+}
+
+/// A key or a value as it is written into the JSON line of a deserialized record.
+pub enum DecodedField<'a> {
+    /// Null, or data without a schema.
+    Plain(Option<&'a [u8]>),
+    /// A string, even if it holds JSON.
+    Text(&'a str),
+    /// Compact JSON, with its schema and its Protobuf message type if it has them.
+    Json { json: &'a str, schema: Option<SchemaRef>, message: Option<String> },
+    /// Data that could not be deserialized, and the reason.
+    Failed(Option<&'a [u8]>, &'a str),
 }
 
 /// The key or the value of the current record.
@@ -104,6 +116,20 @@ impl RecordView {
             ViewedPart { state: DecodingState::Decoded(..), json } => Some(json.as_bytes()),
             _ => record.part(part),
         }
+    }
+
+    /// A part of the current record; `None` if it is printed as it is stored.
+    pub(super) fn field<'a>(&'a self, record: &ShownRecord<'a>, part: KeyOrValue) -> Option<DecodedField<'a>> {
+        let ViewedPart { state, json } = &self.parts[part as usize];
+        self.decodes[part as usize].then(|| match state {
+            DecodingState::Decoded(schema, indexes) => {
+                let is_protobuf = schema.schema_type == SchemaType::Protobuf;
+                let message = is_protobuf.then(|| schema.parsed.record_name(indexes).unwrap_or_default());
+                DecodedField::Json { json, schema: Some(schema.id), message }
+            }
+            DecodingState::Failed(why) => DecodedField::Failed(record.part(part), why),
+            DecodingState::Unread | DecodingState::Plain => DecodedField::Plain(record.part(part)),
+        })
     }
 
     fn read(&mut self, record: &ShownRecord<'_>, part: KeyOrValue) -> Result<(), String> {

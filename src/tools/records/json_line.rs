@@ -17,7 +17,7 @@ use base64::prelude::BASE64_STANDARD;
 use bytes::Bytes;
 use serde::de::IgnoredAny;
 
-use super::decoding::{DecodingState, RecordView};
+use super::decoding::{DecodedField, RecordView};
 use super::filter::KeyOrValue;
 use super::json_text::{is_json, tokens};
 use super::record::{OutgoingRecord, ShownRecord};
@@ -25,7 +25,7 @@ use crate::quantities::parse_time;
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{is_deceptive, printable};
 use ottla_records::{Header, NO_TIMESTAMP};
-use ottla_schemas::{SchemaRef, SchemaType};
+use ottla_schemas::SchemaRef;
 
 const RECORD_FIELDS: [&str; 15] = [
     "topic",
@@ -68,13 +68,22 @@ pub fn write_json_line(out: &mut Vec<u8>, record: &ShownRecord<'_>) {
 
 /// `record` is the current one of `view`.
 pub(super) fn write_viewed_line(out: &mut Vec<u8>, record: &ShownRecord<'_>, view: Option<&RecordView>) {
+    write_decoded_line(out, record, |part| view?.field(record, part));
+}
+
+/// As [`write_json_line`], with the key and the value that `decoded` returns instead of the stored ones.
+pub fn write_decoded_line<'a>(
+    out: &mut Vec<u8>,
+    record: &ShownRecord<'_>,
+    decoded: impl Fn(KeyOrValue) -> Option<DecodedField<'a>>,
+) {
     let ShownRecord { partition, offset, timestamp_ms, .. } = record;
     out.extend_from_slice(b"{\"topic\":");
     write_string(out, record.topic);
     _ = write!(out, ",\"partition\":{partition},\"offset\":{offset},\"timestamp\":{timestamp_ms}");
     for (part, opening) in KeyOrValue::BOTH.into_iter().zip([&b",\"key"[..], b",\"value"]) {
-        match view.filter(|view| view.decodes[part as usize]) {
-            Some(view) => write_decoded(out, opening, view.bytes(record, part), &view.parts[part as usize].state),
+        match decoded(part) {
+            Some(field) => write_decoded(out, opening, field),
             None => write_field(out, opening, record.part(part)),
         }
     }
@@ -144,34 +153,38 @@ fn note(name: &str, [plain, encoded]: [Option<&str>; 2], of_schema: &[Option<&st
 }
 
 /// Data without a schema is nested too if it is a JSON object or array.
-fn write_decoded(out: &mut Vec<u8>, opening: &[u8], bytes: Option<&[u8]>, state: &DecodingState) {
-    let text = bytes.and_then(|bytes| str::from_utf8(bytes).ok());
+fn write_decoded(out: &mut Vec<u8>, opening: &[u8], field: DecodedField<'_>) {
     let begin =
         |out: &mut Vec<u8>, suffix: &[u8]| [opening, suffix, b"\":"].iter().for_each(|it| out.extend_from_slice(it));
-    match (state, text) {
-        (DecodingState::Decoded(schema, indexes), Some(json)) => {
+    match field {
+        DecodedField::Json { json, schema, message } => {
             begin(out, b"");
             write_json(out, json);
-            begin(out, b"_schema_id");
-            _ = match schema.id {
-                SchemaRef::Id(id) => write!(out, "{id}"),
-                guid => write!(out, "\"{guid}\""),
-            };
-            if schema.schema_type == SchemaType::Protobuf {
+            if let Some(schema) = schema {
+                begin(out, b"_schema_id");
+                _ = match schema {
+                    SchemaRef::Id(id) => write!(out, "{id}"),
+                    guid => write!(out, "\"{guid}\""),
+                };
+            }
+            if let Some(message) = message {
                 begin(out, b"_message");
-                write_string(out, &schema.parsed.record_name(indexes).unwrap_or_default());
+                write_string(out, &message);
             }
         }
-        (DecodingState::Failed(why), _) => {
+        DecodedField::Text(text) => write_field(out, opening, Some(text.as_bytes())),
+        DecodedField::Failed(bytes, why) => {
             write_field(out, opening, bytes);
             begin(out, b"_error");
             write_string(out, why);
         }
-        (_, Some(json)) if is_json(json) => {
-            begin(out, b"");
-            tokens(json).for_each(|token| write_json(out, token));
-        }
-        _ => write_field(out, opening, bytes),
+        DecodedField::Plain(bytes) => match bytes.map(str::from_utf8) {
+            Some(Ok(json)) if is_json(json) => {
+                begin(out, b"");
+                tokens(json).for_each(|token| write_json(out, token));
+            }
+            _ => write_field(out, opening, bytes),
+        },
     }
 }
 

@@ -66,6 +66,16 @@ pub fn any_at(text: &str, path: &[String], is_hit: &dyn Fn(&str) -> bool) -> boo
     JsonTokens { rest: text }.value_has(path, is_hit) && is_json(text)
 }
 
+/// The names and values of a valid JSON object, in their order. Any other JSON value has none.
+pub fn members(json: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
+    let mut tokens = JsonTokens { rest: json.trim_ascii_start().strip_prefix('{').unwrap_or_default() };
+    std::iter::from_fn(move || {
+        let name = tokens.find(|token| token.starts_with('"'))?;
+        tokens.next()?;
+        Some((unquoted(name), tokens.value()))
+    })
+}
+
 /// The tokens of a text that [`is_json`], which together are the text without its white space.
 pub(super) fn tokens(text: &str) -> impl Iterator<Item = &str> {
     JsonTokens { rest: text }

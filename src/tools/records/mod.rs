@@ -32,12 +32,12 @@ mod stop;
 
 pub use crate::quantities::parse_span_ms;
 pub use consuming::{ConsumeEnd, Consumption};
-pub use decoding::RecordView;
+pub use decoding::{DecodedField, RecordView};
 pub use encoding::{PartSchema, RecordEncoder};
 pub use filter::{FilterTest, KeyOrValue, RecordCondition, json_pointer};
 pub use input_checks::InputChecks;
 pub use input_lines::{InputLines, LineRules};
-pub use json_line::write_json_line;
+pub use json_line::{write_decoded_line, write_json_line};
 pub use kafka_lines::{KafkaLineReader, kafka_layout, take_switch};
 pub use layout::{LineLayout, PrintedColumn};
 pub use line_format::{LineFormat, LineMeaning};
