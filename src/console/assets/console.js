@@ -1,16 +1,41 @@
-// What pages do beyond links and forms: they refresh themselves, take updates from the broker, copy, and change theme.
+// What pages do beyond links and forms: they refresh themselves, take updates from the broker, expand records, show
+// local times, copy, and change theme.
 // All markup that is inserted here was rendered, and so escaped, by the broker.
 
 const REFRESH_MS = 5000;
 const UPDATES = "application/x-ndjson";
+const IS_LOCAL = new URLSearchParams(location.search).get("zone") === "local";
 const policy = window.trustedTypes?.createPolicy("fragment", { createHTML: (html) => html });
 const all = (selector, within = document) => [...within.querySelectorAll(selector)];
+const padded = (number, width = 2) => String(number).padStart(width, "0");
+// New rows of a live tail wait here while a row is expanded.
+const heldRows = document.createDocumentFragment();
+
+// The browser's offset from UTC at this time, such as +01:00.
+function utcOffset(date) {
+  const minutes = Math.abs(date.getTimezoneOffset());
+  return `${date.getTimezoneOffset() > 0 ? "-" : "+"}${padded(Math.floor(minutes / 60))}:${padded(minutes % 60)}`;
+}
+
+// The broker renders record timestamps in UTC. Only the browser knows the rules of the local time zone.
+function localize(within) {
+  if (!IS_LOCAL) return;
+  for (const label of all(".zone", within)) label.textContent = Intl.DateTimeFormat().resolvedOptions().timeZone;
+  for (const time of all("time.clock", within)) {
+    const date = new Date(time.dateTime);
+    const [day, clock] = new Date(date - date.getTimezoneOffset() * 60000).toISOString().split("T");
+    time.firstChild.textContent = day;
+    time.childNodes[1].nodeValue = ` ${clock.slice(0, 8)}`;
+    time.title = `UTC${utcOffset(date)}`;
+  }
+}
 
 function parse(html) {
   const template = document.createElement("template");
   template.innerHTML = policy ? policy.createHTML(html) : html;
   // These do nothing without this script.
   for (const button of all("[data-copy]", template.content)) button.hidden = !navigator.clipboard;
+  localize(template.content);
   return template.content;
 }
 
@@ -71,8 +96,57 @@ function keepFresh(button) {
 function apply({ into, how, html }) {
   const target = document.getElementById(into);
   if (!target) return;
-  target[how === "replace" ? "replaceChildren" : how](parse(html));
-  while (target.childElementCount > (Number(target.dataset.rowsMax) || Infinity)) target.lastElementChild.remove();
+  const place = how === "prepend" && target.querySelector(".expanded") ? heldRows : target;
+  place[how === "replace" ? "replaceChildren" : how](parse(html));
+  trim(place, target.dataset.rowsMax);
+}
+
+function trim(rows, max) {
+  while (rows.childElementCount > (Number(max) || Infinity)) rows.lastElementChild.remove();
+}
+
+// Shows the record's own page below its row, or removes it. A list thus holds only the records that are opened.
+async function toggleRecord(row) {
+  const [button, rows] = [row.querySelector(".expander"), row.parentElement];
+  const expands = button.ariaExpanded !== "true";
+  button.ariaExpanded = expands;
+  if (!expands) {
+    row.nextElementSibling.remove();
+    if (rows.querySelector(".expanded")) return;
+    rows.prepend(heldRows);
+    return trim(rows, rows.dataset.rowsMax);
+  }
+  const details = rows.insertRow(row.sectionRowIndex + 1);
+  const [cell, content] = [details.insertCell(), document.createElement("div")];
+  details.className = "expanded";
+  cell.colSpan = rows.parentElement.tHead.rows[0].cells.length;
+  cell.append(content);
+  content.textContent = "Loading…";
+  const url = new URL(row.querySelector("a").href);
+  url.searchParams.set("inline", "true");
+  try {
+    const response = await fetch(url, { headers: { accept: "text/html" } });
+    if (response.status === 401 || response.redirected) return location.reload();
+    const page = parse(await response.text());
+    const parts = all(response.ok ? "#body, .heading" : "[role=alert]", page).reverse();
+    if (parts.length === 0) throw new Error(response.statusText);
+    for (const title of all(".way, h1", page)) title.remove();
+    for (const named of all("[id]", page)) named.removeAttribute("id");
+    content.replaceChildren(...parts);
+  } catch {
+    content.textContent = "Could not load the record. Collapse the row and try again.";
+  }
+}
+
+// Drops empty fields from the URL. A local time gets its UTC offset, so that the URL means the same for everyone.
+function tidyChoice({ formData }) {
+  for (const name of formData.get("zone") === "local" ? ["from", "until"] : []) {
+    const typed = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d)(:[\d.]+)?)?$/.exec(formData.get(name).trim());
+    const time = typed && `${typed[1]} ${typed[2] ?? "00:00"}${typed[3] ?? ":00"}`;
+    const date = time && new Date(time.replace(" ", "T"));
+    if (date && !isNaN(date)) formData.set(name, time + utcOffset(date));
+  }
+  for (const [name] of [...formData].filter(([, value]) => value === "")) formData.delete(name);
 }
 
 // Reads updates until they end, or a button with data-stop is pressed. The state stands in data-updating of <main>.
@@ -111,11 +185,23 @@ function switchTheme() {
 
 document.addEventListener("click", async ({ target }) => {
   if (target.closest("[data-theme-switch]")) switchTheme();
+  target.closest("[data-pick]")?.nextElementSibling.showPicker();
+  for (const menu of all(".dropdown[open]")) if (!menu.firstElementChild.contains(target)) menu.open = false;
+  const row = target.closest("tr.record");
+  // Selecting text in a row does not expand it.
+  if (row && (target.matches(".expander") || (!target.closest("a") && getSelection().isCollapsed))) toggleRecord(row);
   if (target.matches("[data-copy]")) {
     const copied = navigator.clipboard.writeText(target.previousElementSibling.textContent);
     target.textContent = await copied.then(() => "Copied", () => "Copy failed");
     setTimeout(() => (target.textContent = "Copy"), 1500);
   }
+});
+
+document.addEventListener("change", ({ target }) => {
+  if (!target.matches(".time-field > input")) return;
+  // A picker leaves out seconds that are zero.
+  const time = target.value.replace("T", " ").replace(/ \d\d:\d\d$/, "$&:00");
+  target.parentElement.querySelector("[type=text]").value = time;
 });
 
 document.addEventListener("submit", (event) => {
@@ -128,12 +214,18 @@ document.addEventListener("submit", (event) => {
 });
 
 document.addEventListener("keydown", (event) => {
+  for (const menu of event.key === "Escape" ? all(".dropdown[open]") : []) {
+    menu.open = false;
+    menu.firstElementChild.focus();
+  }
   const filter = document.querySelector("input[type=search]");
   if (event.key !== "/" || !filter || event.target.matches("input, textarea, select")) return;
   event.preventDefault();
   filter.focus();
 });
 
+localize(document);
+document.querySelector("form.choice")?.addEventListener("formdata", tidyChoice);
 for (const button of all("[data-theme-switch]")) button.hidden = false;
 for (const button of all("[data-copy]")) button.hidden = !navigator.clipboard;
 for (const button of all("[data-pause]")) keepFresh(button);

@@ -19,13 +19,14 @@ pub(crate) struct FormField<'a> {
     label: &'a str,
     hint: &'a str,
     placeholder: Option<&'a str>,
+    suggestions: Option<&'a str>,
     initial: &'a str,
     is_required: bool,
 }
 
 /// The field `name`, which must be the only one of that name on its page.
 pub(crate) fn field<'a>(visit: &'a Visit, name: &'a str, label: &'a str) -> FormField<'a> {
-    FormField { visit, name, label, hint: "", placeholder: None, initial: "", is_required: false }
+    FormField { visit, name, label, hint: "", placeholder: None, suggestions: None, initial: "", is_required: false }
 }
 
 pub(crate) fn hidden(name: &str, value: &str) -> Markup {
@@ -55,6 +56,11 @@ impl<'a> FormField<'a> {
         FormField { placeholder: Some(placeholder), ..self }
     }
 
+    /// The id of a `datalist` with values to offer.
+    pub(crate) fn suggestions(self, id: &'a str) -> Self {
+        FormField { suggestions: Some(id), ..self }
+    }
+
     /// The value until the person has sent another.
     pub(crate) fn initial(self, initial: &'a str) -> Self {
         FormField { initial, ..self }
@@ -66,6 +72,10 @@ impl<'a> FormField<'a> {
 
     pub(crate) fn text(self) -> Markup {
         self.input("text", None, self.value())
+    }
+
+    pub(crate) fn search(self) -> Markup {
+        self.input("search", None, self.value())
     }
 
     /// Text that a phone offers digits for. `type="number"` would round above 2^53.
@@ -120,7 +130,8 @@ impl<'a> FormField<'a> {
         self.labelled(html! {
             input id=(self.id()) type=(kind) name=(self.name) value=(value) inputmode=[mode] spellcheck="false"
                 autocomplete=(if kind == "password" { "new-password" } else { "off" }) autocapitalize="none"
-                placeholder=[self.placeholder] required[self.is_required] aria-describedby=[self.hint_id()];
+                placeholder=[self.placeholder] list=[self.suggestions] required[self.is_required]
+                aria-describedby=[self.hint_id()];
         })
     }
 

@@ -103,7 +103,7 @@ pub(crate) fn command(line: &str) -> Markup {
     html! { div.command { code { (line) } button.small type="button" data-copy hidden { "Copy" } } }
 }
 
-pub(super) fn icon(path: &str) -> Markup {
+pub(crate) fn icon(path: &str) -> Markup {
     html! { svg.icon viewBox="0 0 20 20" aria-hidden="true" { path d=(path) {} } }
 }
 

@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use maud::{Markup, html};
 
+use super::controls::{choice_form, records_page};
 use super::merge::{OffsetRanges, offset_count};
 use super::scan::{RecordScan, RecordSieve, ScanLimits, filter_of};
 use super::search;
 use super::selection::{RecordSelection, chosen_link, order_of, partition_count};
-use super::table::{choice_form, gaps, make_row, record_table, records_page};
+use super::table::{gaps, make_row, record_table};
 use super::window::ScanOrder;
 use crate::kit::parts::{command, empty};
 use crate::kit::{Link, PageFailure, PageOutcome, Visit};
@@ -45,7 +46,7 @@ async fn list(visit: &Visit, count: usize) -> Result<Markup, PageFailure> {
         (_, "") => ScanOrder::OldestFirst,
         _ => order,
     };
-    let sieve = RecordSieve::new(visit, &client, &visit.parameters[0], None).await;
+    let sieve = RecordSieve::new(visit, &client, &visit.parameters[0], None).await?;
     let mut scan = RecordScan::new(&sieve, &selection.ranges, direction, PAGE.rows, make_row);
     let mut rows = scan.collect(PAGE).await?;
     if direction != order {
@@ -61,7 +62,11 @@ async fn list(visit: &Visit, count: usize) -> Result<Markup, PageFailure> {
             @if !rows.is_empty() || !pager.0.is_empty() {
                 header { span.muted { (extent(&selection)) } div.tools { (pager) } }
             }
-            @if rows.is_empty() { (nothing(visit, &selection)) } @else { (record_table(visit, &rows, None)) }
+            @if rows.is_empty() {
+                (nothing(visit, &selection))
+            } @else {
+                (record_table(visit, &sieve.columns, &rows, None))
+            }
             @if rows.len() > PAGE.rows / 4 && !pager.0.is_empty() { footer { div.tools { (pager) } } }
         }
     })

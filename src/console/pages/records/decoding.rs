@@ -1,4 +1,4 @@
-//! Keys and values that name a schema, as JSON. The schemas are those that the caller may read.
+//! Keys and values as the chosen decoders read them. The schemas are those that the caller may read.
 //!
 //! Invariant: what cannot be decoded stays as it is, and the reason goes with it.
 
@@ -9,7 +9,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-use crate::kit::{Link, Visit};
+use super::formats::PartFormat;
+use crate::kit::{Link, PageFailure, Visit};
 use ottla_records::Record;
 use ottla_registry::{FoundSchema, Framed, RegistrySnapshot, SchemaRef, SchemaWorker};
 use ottla_schemas::{JsonStyle, SchemaType};
@@ -24,6 +25,8 @@ type SchemaLookup = Result<Arc<FoundSchema>, WebError>;
 
 /// Decodes the records of one topic.
 pub(super) struct PartDecoder {
+    /// Of the key and the value.
+    pub formats: [PartFormat; 2],
     topic: String,
     /// `None` in a cluster without schemas.
     schemas: Result<Option<RegistrySnapshot>, String>,
@@ -32,12 +35,14 @@ pub(super) struct PartDecoder {
 
 /// A key or a value that is not null.
 pub(super) struct DecodedPart {
-    /// JSON if there is a `schema`, else the bytes as they are stored.
+    /// The text that the decoder has made, or else the bytes as they are stored.
     pub bytes: Bytes,
+    /// The decoder that has made the text; `Auto` for stored bytes.
+    pub format: PartFormat,
     pub schema: Option<Arc<FoundSchema>>,
     /// The full name of its Protobuf message type.
     pub message: Option<String>,
-    /// Why the schema that it names was of no use.
+    /// Why it could not be decoded.
     pub failure: Option<String>,
 }
 
@@ -60,9 +65,16 @@ pub(in crate::pages) fn type_name(in_api: &str) -> &str {
     }
 }
 
+impl DecodedPart {
+    fn stored(bytes: &Bytes, failure: Option<String>) -> DecodedPart {
+        DecodedPart { bytes: bytes.clone(), format: PartFormat::Auto, schema: None, message: None, failure }
+    }
+}
+
 impl PartDecoder {
     /// It knows the schemas of all records that were stored before this call.
-    pub(super) async fn new(visit: &Visit, topic: &str) -> PartDecoder {
+    pub(super) async fn new(visit: &Visit, topic: &str) -> Result<PartDecoder, PageFailure> {
+        let formats = PartFormat::parse(|name| visit.text(name)).map_err(PageFailure::invalid)?;
         let registry = visit.registry();
         let schemas = match visit.state.env.timeout(REGISTRY_TIMEOUT, registry.snapshot(&visit.caller)).await {
             Some(taken) => taken.map_err(|why| why.message),
@@ -70,7 +82,7 @@ impl PartDecoder {
                 Err("the schema registry is still loading, or the topic that stores the schemas is unavailable".into())
             }
         };
-        PartDecoder { topic: topic.to_owned(), schemas, known: Mutex::default() }
+        Ok(PartDecoder { formats, topic: topic.to_owned(), schemas, known: Mutex::default() })
     }
 
     /// `None` for null.
@@ -85,8 +97,30 @@ impl PartDecoder {
         part: KeyOrValue,
         worker: &mut SchemaWorker,
     ) -> Option<DecodedPart> {
+        let (stored, format) = (stored_part(record, part)?, self.formats[part as usize]);
+        if !matches!(format, PartFormat::Auto | PartFormat::Schema) {
+            return Some(match format.text(stored) {
+                Ok(bytes) => DecodedPart { bytes, format, schema: None, message: None, failure: None },
+                Err(why) => DecodedPart::stored(stored, Some(why)),
+            });
+        }
+        let mut decoded = self.detect(style, record, part, worker)?;
+        if format == PartFormat::Schema && decoded.schema.is_none() {
+            decoded.failure.get_or_insert_with(|| "the data does not carry the ID of a registered schema".into());
+        }
+        Some(decoded)
+    }
+
+    /// With the schema that the data names, whichever decoder is chosen.
+    pub(super) fn detect(
+        &self,
+        style: JsonStyle,
+        record: &Record,
+        part: KeyOrValue,
+        worker: &mut SchemaWorker,
+    ) -> Option<DecodedPart> {
         let stored = stored_part(record, part)?;
-        let plain = |failure| Some(DecodedPart { bytes: stored.clone(), schema: None, message: None, failure });
+        let plain = |failure| Some(DecodedPart::stored(stored, failure));
         let header = record.headers.iter().rfind(|header| header.key == Framed::HEADERS[part as usize]);
         let header = header.and_then(|header| header.value.as_deref());
         if header.is_none() && !matches!(stored.first(), Some(0 | 1)) {
@@ -104,7 +138,8 @@ impl PartDecoder {
             Ok((Ok(indexes), schema)) => {
                 let parsed = (schema.schema_type == SchemaType::Protobuf).then(|| worker.parsed(&schema).ok());
                 let message = parsed.flatten().and_then(|parsed| parsed.record_name(&indexes));
-                Some(DecodedPart { bytes: json.into(), schema: Some(schema), message, failure: None })
+                let format = PartFormat::Schema;
+                Some(DecodedPart { bytes: json.into(), format, schema: Some(schema), message, failure: None })
             }
             Ok((Err(why), schema)) => {
                 plain(Some(format!("the data does not match schema {}: {:.500}", schema.id, why.0)))

@@ -1,38 +1,44 @@
-//! Downloads: the chosen records as the lines of `ottla consume --json`, and the bytes of one key or value.
+//! Downloads: the chosen records as the lines of `ottla consume --json`, raw or decoded, and the bytes of one key or
+//! value.
 //!
 //! Invariant: a download has every record that it names, or it fails visibly. HTTP/1.0, which nginx speaks by
 //! default, shows a failure only by a missing part of the announced length, so the records are then read twice.
 
+use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures_util::{StreamExt, stream};
 
-use super::decoding::stored_part;
+use super::decoding::{DecodedPart, stored_part};
+use super::formats::PartFormat;
 use super::merge::OffsetRanges;
 use super::record::{requested_record, too_large};
 use super::scan::{RecordScan, RecordSieve, ScanLimits, filter_of};
 use super::selection::{RecordSelection, partition_count};
 use super::window::{ScanOrder, ScannedRecord};
 use crate::kit::{PageAnswer, PageFailure, PageOutcome, Visit};
-use ottla_registry::SchemaWorker;
-use ottla_tools::records::KeyOrValue;
-use ottla_tools::records::{ShownRecord, write_json_line};
+use ottla_registry::{SchemaRef, SchemaWorker};
+use ottla_tools::records::json_text::is_json;
+use ottla_tools::records::{DecodedField, KeyOrValue, ShownRecord, write_decoded_line};
 
 const CHUNK: ScanLimits = ScanLimits { rows: 10_000, bytes: 1, time: Duration::ZERO };
 /// A record, its line with up to six bytes for each byte, and the spare capacity of that.
 const LINE_COPIES: usize = 10;
+/// A chunk ends with the line that reaches this size, because a small record can be huge when it is decoded.
+const CHUNK_BYTES: usize = 1 << 20;
 /// A download that has begun slows down rather than fail.
 const LATER_MEMORY_WAIT: Duration = Duration::from_secs(100);
-
-type RecordLine = Result<Vec<u8>, PageFailure>;
 
 /// One partition after the other, so that the records of one fetch are held at a time.
 struct RangeDownload {
     sieve: Arc<RecordSieve>,
     later: OffsetRanges,
-    scan: Option<RecordScan<RecordLine>>,
+    scan: Option<RecordScan<ScannedRecord>>,
+    /// Read, and not yet written.
+    pending: VecDeque<ScannedRecord>,
+    decodes: bool,
     has_begun: bool,
 }
 
@@ -48,12 +54,14 @@ pub(super) async fn lines(visit: Visit) -> PageOutcome {
         _ => format!("{topic}.jsonl"),
     };
     selection.ranges.retain(|_, range| !range.is_empty());
-    let sieve = RecordSieve::new(&visit, &client, topic, filter).await;
+    let sieve = RecordSieve::new(&visit, &client, topic, filter).await?;
     let begin = || {
         Box::new(RangeDownload {
             sieve: Arc::clone(&sieve),
             later: selection.ranges.clone(),
             scan: None,
+            pending: VecDeque::new(),
+            decodes: visit.flag("decode"),
             has_begun: false,
         })
     };
@@ -82,12 +90,36 @@ pub(super) async fn bytes(visit: Visit) -> PageOutcome {
     Ok(PageAnswer::Download { name, length, chunks: chunks.boxed() })
 }
 
-fn make_line(record: ScannedRecord, sieve: &RecordSieve, _: &mut SchemaWorker) -> RecordLine {
+/// The key and the value are decoded if there is a `worker`.
+fn write_line(
+    out: &mut Vec<u8>,
+    record: &ScannedRecord,
+    sieve: &RecordSieve,
+    mut worker: Option<&mut SchemaWorker>,
+) -> Result<(), PageFailure> {
     let named = || format!("The record at offset {} of partition {}", record.offset, record.partition);
     let content = record.content.as_ref().ok_or_else(|| too_large(&named(), sieve))?;
-    let mut line = Vec::new();
-    write_json_line(&mut line, &ShownRecord::new(&sieve.topic, record.partition, &record.batch, content));
-    Ok(line)
+    let parts = KeyOrValue::BOTH.map(|part| sieve.decoder.decode(content, part, worker.as_deref_mut()?));
+    let shown = ShownRecord::new(&sieve.topic, record.partition, &record.batch, content);
+    write_decoded_line(out, &shown, |part| parts[part as usize].as_ref().map(line_field));
+    Ok(())
+}
+
+fn line_field(decoded: &DecodedPart) -> DecodedField<'_> {
+    let (bytes, text) = (Some(&decoded.bytes[..]), str::from_utf8(&decoded.bytes).unwrap_or_default());
+    if let Some(why) = &decoded.failure {
+        return DecodedField::Failed(bytes, why);
+    }
+    let schema = decoded.schema.as_ref().map(|schema| SchemaRef::Id(schema.id));
+    let json = |json| DecodedField::Json { json, schema, message: decoded.message.clone() };
+    match decoded.format {
+        PartFormat::Schema | PartFormat::Int | PartFormat::Long => json(text),
+        // JSON has no number for NaN or infinity.
+        PartFormat::Double if text.ends_with(|last: char| last.is_ascii_digit()) => json(text),
+        PartFormat::Json if !is_json(text) => json(text.trim_ascii()),
+        PartFormat::Json | PartFormat::Auto => DecodedField::Plain(bytes),
+        _ => DecodedField::Text(text),
+    }
 }
 
 impl RangeDownload {
@@ -101,9 +133,32 @@ impl RangeDownload {
 
     /// The next lines, which may be none; `None` at the end.
     async fn chunk(&mut self) -> Result<Option<Bytes>, PageFailure> {
+        if self.pending.is_empty() {
+            let Some(records) = self.read().await? else { return Ok(None) };
+            self.pending = records.into();
+        }
+        let (sieve, mut pending, decodes) = (Arc::clone(&self.sieve), std::mem::take(&mut self.pending), self.decodes);
+        let written = self.sieve.registry.work_in_turn(move |worker| {
+            let mut lines = Vec::new();
+            while lines.len() < CHUNK_BYTES
+                && let Some(record) = pending.pop_front()
+            {
+                write_line(&mut lines, &record, &sieve, decodes.then_some(&mut *worker))?;
+            }
+            lines.shrink_to_fit();
+            Ok::<_, PageFailure>((lines, pending))
+        });
+        let (lines, pending) = written.await?;
+        self.pending = pending;
+        Ok(Some(lines.into()))
+    }
+
+    /// The next records, which may be none; `None` at the end.
+    async fn read(&mut self) -> Result<Option<Vec<ScannedRecord>>, PageFailure> {
         if self.scan.as_ref().is_none_or(|scan| scan.windows.is_spent()) {
             let ranges = self.later.pop_first().map(|next| OffsetRanges::from([next]));
-            let begin = |ranges| RecordScan::new(&self.sieve, &ranges, ScanOrder::OldestFirst, CHUNK.rows, make_line);
+            let begin =
+                |ranges| RecordScan::new(&self.sieve, &ranges, ScanOrder::OldestFirst, CHUNK.rows, |it, _, _| it);
             self.scan = ranges.map(begin);
         }
         let Some(scan) = &mut self.scan else { return Ok(None) };
@@ -111,13 +166,12 @@ impl RangeDownload {
         if std::mem::replace(&mut self.has_begun, true) {
             scan.memory_wait = LATER_MEMORY_WAIT;
         }
-        let lines = scan.advance(CHUNK).await?;
+        let records = scan.advance(CHUNK).await?;
         if let Some(why) = scan.failures.pop() {
             return Err(PageFailure::new(503, why));
         } else if scan.deleted > 0 {
             return Err(PageFailure::new(409, "Some records were deleted during the download"));
         }
-        let lines = lines.into_iter().collect::<Result<Vec<_>, _>>()?;
-        Ok(Some(lines.concat().into()))
+        Ok(Some(records))
     }
 }

@@ -13,6 +13,7 @@ use crate::kit::{PageFailure, Visit};
 use ottla_base::phrases::{byte_size, is_deceptive, printable};
 use ottla_records::Header;
 use ottla_registry::{FoundSchema, Framed, WantedSchema};
+use ottla_schemas::JsonStyle;
 use ottla_tools::records::KeyOrValue;
 use ottla_tools::records::json_text::indented;
 
@@ -50,7 +51,9 @@ impl RecordDraft {
         let registry = visit.registry();
         let draft = registry.work(move |worker| {
             let parts = KeyOrValue::BOTH.map(|part| {
-                let Some(decoded) = sieve.decoder.decode(&content, part, worker) else { return DraftPart::default() };
+                let Some(decoded) = sieve.decoder.detect(JsonStyle::Readable, &content, part, worker) else {
+                    return DraftPart::default();
+                };
                 let text = editable(&decoded.bytes).unwrap_or_default();
                 let is_indented = decoded.schema.is_some() && part == KeyOrValue::Value;
                 DraftPart {

@@ -1,21 +1,30 @@
-//! Which records a search is for. A filter is data: a part of the record, and a test. Pure.
+//! Which records a search is for. A filter is data: conditions, each a part of the record and a test. Pure.
 //!
 //! Invariants: a test takes time in proportion to the bytes that it looks at. Numbers are compared digit by digit.
 
 use bytes::Bytes;
 use regex::bytes::Regex;
 
+use super::columns::field_path;
 use ottla_records::Header;
 use ottla_schemas::JsonStyle;
 use ottla_tools::records::json_text::any_at;
-use ottla_tools::records::{FilterTest, KeyOrValue, json_pointer};
+use ottla_tools::records::{FilterTest, KeyOrValue};
 use ottla_tools::redrive::LetterOrigin;
 
 const TEXT_BYTES_MAX: usize = 1024;
+/// The parameters of each condition: its text, its place, the name of its header or field, and its operator.
+pub(super) const CONDITIONS: [[&str; 4]; 5] = [
+    ["q", "in", "name", "match"],
+    ["q2", "in2", "name2", "match2"],
+    ["q3", "in3", "name3", "match3"],
+    ["q4", "in4", "name4", "match4"],
+    ["q5", "in5", "name5", "match5"],
+];
 
 /// The values of the parameters `in` and `match`, with their labels.
 pub(super) const PLACES: [(&str, &str); 5] =
-    [("", "Anywhere"), ("key", "Key"), ("value", "Value"), ("header", "Header"), ("json", "JSON field")];
+    [("", "Anywhere"), ("key", "Key"), ("value", "Value"), ("header", "Header"), ("json", "Field")];
 pub(super) const TESTS: [(&str, &str); 7] = [
     ("", "contains"),
     ("equals", "equals"),
@@ -29,9 +38,15 @@ pub(super) const TESTS: [(&str, &str); 7] = [
 /// All of it must hold.
 #[derive(Clone, Debug)]
 pub(super) struct RecordFilter {
-    condition: Option<(FilterPlace, FilterTest)>,
+    conditions: Vec<FilterCondition>,
     /// The id of the cause of a dead letter.
     cause: Option<u64>,
+}
+
+#[derive(Clone, Debug)]
+struct FilterCondition {
+    place: FilterPlace,
+    test: FilterTest,
 }
 
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -44,39 +59,73 @@ enum FilterPlace {
     Field(Vec<String>),
 }
 
+/// True if the values of a row of [`CONDITIONS`] make a condition.
+pub(super) fn is_condition([text, place, name, _]: [&str; 4]) -> bool {
+    !text.is_empty() || matches!(place, "header" | "json") && !name.is_empty()
+}
+
 impl RecordFilter {
-    /// The filter of the parameters `q`, `in`, `name`, `match` and `cause`; `None` if they ask for nothing.
+    /// The filter of the parameters in [`CONDITIONS`], and of `cause`; `None` if they ask for nothing.
     pub(super) fn parse<'a>(given: impl Fn(&str) -> &'a str) -> Result<Option<RecordFilter>, String> {
-        let [text, name, cause] = ["q", "name", "cause"].map(&given);
-        if text.len().max(name.len()) > TEXT_BYTES_MAX {
-            return Err(format!(
-                "The search text and the header name or JSON pointer are each limited to {TEXT_BYTES_MAX} bytes"
-            ));
-        }
-        let cause = (!cause.is_empty()).then(|| u64::from_str_radix(cause, 16));
+        let cause = Some(given("cause")).filter(|cause| !cause.is_empty()).map(|id| u64::from_str_radix(id, 16));
         let cause = cause.transpose().map_err(|_| "The URL has an invalid 'cause' parameter")?;
-        let is_asked = !text.is_empty() || matches!(given("in"), "header" | "json") && !name.is_empty();
-        if is_asked && TESTS.iter().all(|(test, _)| *test != given("match")) {
-            return Err("Select an option in the 'Operator' list".into());
+        let mut conditions = Vec::new();
+        for (number, values) in (1..).zip(CONDITIONS.map(|names| names.map(&given))) {
+            let numbered = |why| if number == 1 { why } else { format!("Condition {number}: {why}") };
+            if is_condition(values) {
+                conditions.push(FilterCondition::parse(values).map_err(numbered)?);
+            }
         }
-        let test = || FilterTest::parse(given("match"), text).map_err(|why| format!("Search: {why}"));
-        let condition = match is_asked {
-            true => Some((FilterPlace::parse(given("in"), name)?, test()?)),
-            false => None,
-        };
-        Ok((is_asked || cause.is_some()).then_some(RecordFilter { condition, cause }))
+        Ok((!conditions.is_empty() || cause.is_some()).then_some(RecordFilter { conditions, cause }))
     }
 
-    /// `part` gives a key or a value, decoded if it has a schema; `None` for null.
+    /// `part` gives a key or a value as its decoder reads it; `None` for null. It is asked once for each at most.
     pub(super) fn picks(
         &self,
         headers: &[Header],
         mut part: impl FnMut(KeyOrValue, JsonStyle) -> Option<Bytes>,
     ) -> bool {
-        if self.cause.is_some_and(|id| LetterOrigin::read(headers).cause().id() != id) {
-            return false;
+        let mut known: [[Option<Option<Bytes>>; 2]; 2] = Default::default();
+        let mut part = |which: KeyOrValue, style: JsonStyle| {
+            let slot = &mut known[which as usize][usize::from(style == JsonStyle::Exact)];
+            slot.get_or_insert_with(|| part(which, style)).clone()
+        };
+        self.cause.is_none_or(|id| LetterOrigin::read(headers).cause().id() == id)
+            && self.conditions.iter().all(|condition| condition.holds(headers, &mut part))
+    }
+
+    /// What finds the place of a match in a key or a value.
+    pub(super) fn marker(&self, part: KeyOrValue) -> Option<&Regex> {
+        self.conditions.iter().find_map(|condition| match (&condition.place, &condition.test) {
+            (FilterPlace::Anywhere, FilterTest::Finds(pattern)) => Some(pattern),
+            (FilterPlace::Part(searched), FilterTest::Finds(pattern)) if *searched == part => Some(pattern),
+            _ => None,
+        })
+    }
+
+    /// The key, if only one is searched for.
+    pub(super) fn exact_key(&self) -> Option<&str> {
+        self.conditions.iter().find_map(|condition| match (&condition.place, &condition.test) {
+            (FilterPlace::Part(KeyOrValue::Key), FilterTest::Equals(key)) => Some(key.as_str()),
+            _ => None,
+        })
+    }
+}
+
+impl FilterCondition {
+    fn parse([text, place, name, test]: [&str; 4]) -> Result<FilterCondition, String> {
+        if text.len().max(name.len()) > TEXT_BYTES_MAX {
+            return Err(format!("The search text and the name are each limited to {TEXT_BYTES_MAX} bytes"));
         }
-        let Some((place, test)) = &self.condition else { return true };
+        if TESTS.iter().all(|(known, _)| *known != test) {
+            return Err("Select an option in the 'Operator' list".into());
+        }
+        let place = FilterPlace::parse(place, name)?;
+        Ok(FilterCondition { place, test: FilterTest::parse(test, text).map_err(|why| format!("Search: {why}"))? })
+    }
+
+    fn holds(&self, headers: &[Header], mut part: impl FnMut(KeyOrValue, JsonStyle) -> Option<Bytes>) -> bool {
+        let FilterCondition { place, test } = self;
         let in_headers = |name: &str| {
             let mut named = headers.iter().filter(|header| name.is_empty() || header.key == name);
             named.any(|header| test.holds(header.value.as_deref().unwrap_or_default()))
@@ -103,23 +152,6 @@ impl RecordFilter {
             }
         }
     }
-
-    /// What finds the place of a match in a key or a value.
-    pub(super) fn marker(&self, part: KeyOrValue) -> Option<&Regex> {
-        match &self.condition {
-            Some((FilterPlace::Anywhere, FilterTest::Finds(pattern))) => Some(pattern),
-            Some((FilterPlace::Part(searched), FilterTest::Finds(pattern))) if *searched == part => Some(pattern),
-            _ => None,
-        }
-    }
-
-    /// The key, if only one is searched for.
-    pub(super) fn exact_key(&self) -> Option<&str> {
-        match &self.condition {
-            Some((FilterPlace::Part(KeyOrValue::Key), FilterTest::Equals(key))) => Some(key),
-            _ => None,
-        }
-    }
 }
 
 impl FilterPlace {
@@ -129,9 +161,9 @@ impl FilterPlace {
             "key" => Ok(FilterPlace::Part(KeyOrValue::Key)),
             "value" => Ok(FilterPlace::Part(KeyOrValue::Value)),
             "header" => Ok(FilterPlace::Header(name.to_owned())),
-            "json" => json_pointer(name)
-                .map(FilterPlace::Field)
-                .ok_or_else(|| "To search a JSON field, enter a JSON pointer, such as /customer/id or /items/0".into()),
+            "json" => field_path(name).map(FilterPlace::Field).ok_or_else(|| {
+                "Name: enter a field name, such as customer.id, or a JSON pointer, such as /items/0".into()
+            }),
             _ => Err("Select an option in the 'Search in' list".into()),
         }
     }
@@ -177,6 +209,7 @@ mod tests {
             (["json", "/a~1b/0", "lt", "-1.49"], true),
             (["json", "/a~1b/0", "ge", "-0"], false),
             (["json", "/a~1b/1", "regex", "ï\n$"], true),
+            (["json", "a/b.0", "lt", "0"], true),
             (["json", "/day", "ge", "2026-02"], true),
         ] {
             assert_eq!(picks(&parse(fields).unwrap().unwrap(), VALUE), expected, "{fields:?}");
@@ -187,8 +220,8 @@ mod tests {
     fn an_error_names_the_field() {
         assert!(parse(["key", "left over", "equals", ""]).unwrap().is_none());
         for (fields, expected) in [
-            (["json", "id", "", "1"], "enter a JSON pointer"),
-            (["json", &"/a".repeat(33), "", "1"], "enter a JSON pointer"),
+            (["json", "", "", "1"], "enter a field name"),
+            (["json", &"/a".repeat(33), "", "1"], "enter a field name"),
             (["", "", "regex", "(a"], "Search: invalid regular expression: unclosed group"),
             (["", "", "regex", r"(a)\1"], "backreferences"),
             (["", "", "regex", "((a{100}){100}){100}"], "too large"),

@@ -11,10 +11,10 @@ use maud::{Markup, html};
 use tokio::time::Instant;
 
 use super::filter::RecordFilter;
-use super::merge::{OffsetRanges, offset_count};
+use super::merge::offset_count;
 use super::scan::{RecordScan, RecordSieve, ScanLimits, filter_of};
 use super::selection::{RecordSelection, chosen_link, partition_count, within};
-use super::table::{RecordRow, gaps, make_row, record_rows, record_table};
+use super::table::{RecordRow, gaps, make_row, record_rows, record_table, table_width};
 use super::window::ScanOrder;
 use crate::kit::parts::{Tone, badge, banner, name};
 use crate::kit::{PageAnswer, PageFailure, PageOutcome, PageUpdate, Visit};
@@ -56,7 +56,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         });
         return Ok(PageAnswer::Updates(looks.flatten().boxed()));
     }
-    let (selection, rows, _) = view.look().await?;
+    let (selection, rows, scan) = view.look().await?;
     let updates = visit.here().with("after", selection.places(&selection.ranges, |range| range.end));
     let body = html! {
         div #gaps .stack { (view.gaps) }
@@ -66,13 +66,14 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
                 span.once-stopped { (badge(Tone::Plain, "Stopped")) }
                 span.once-broken { (badge(Tone::Bad, "Connection lost")) }
                 span #progress .muted { (view.tally()) }
+                span.while-expanded { (badge(Tone::Plain, "New records are held while a row is expanded")) }
                 noscript { "JavaScript is disabled. Reload the page to see new records." }
                 div.tools {
                     button.small type="button" data-stop { "Stop" }
                     a.button.small.unless-running href=(visit.here()) { "Restart" }
                 }
             }
-            (record_table(&visit, &rows, Some(ROWS_MAX)))
+            (record_table(&visit, &scan.sieve.columns, &rows, Some(ROWS_MAX)))
         }
     };
     let back = html! { a.button href=(chosen_link(&visit, &[])) { "Browse and search" } };
@@ -86,13 +87,14 @@ impl LiveView {
         let (mut updates, gaps_before) = (Vec::new(), self.gaps.clone());
         let mut goes_on = self.client.env().now() - self.began < FOLLOW_TIME_MAX;
         match self.look().await {
-            Ok((selection, rows, left)) => {
+            Ok((selection, rows, scan)) => {
+                let (left, columns) = (scan.windows.left(), &scan.sieve.columns);
                 let skipped = offset_count(&left);
                 (self.shown, self.skipped) = (self.shown + rows.len(), self.skipped + skipped);
                 let new = html! {
-                    (record_rows(&self.visit, &rows))
+                    (record_rows(&self.visit, columns, &rows))
                     @if skipped > 0 {
-                        tr.skipped { td colspan="6" {
+                        tr.skipped { td colspan=(table_width(columns)) {
                             (counted(skipped, "offset")) " skipped because records are arriving too fast. "
                             a href=(selection.between(chosen_link(&self.visit, &[]), &left)) { "Show skipped" }
                         } }
@@ -111,15 +113,15 @@ impl LiveView {
         (updates, goes_on)
     }
 
-    /// The newest records since the last look, and the offsets that it has passed over.
-    async fn look(&mut self) -> Result<(RecordSelection, Vec<RecordRow>, OffsetRanges), PageFailure> {
+    /// The newest records since the last look, and the scan, which knows the offsets that it has passed over.
+    async fn look(&mut self) -> Result<(RecordSelection, Vec<RecordRow>, RecordScan<RecordRow>), PageFailure> {
         let (visit, topic) = (&self.visit, &*self.visit.parameters[0]);
         let count = partition_count(&self.client, topic).await?;
         let mut selection = RecordSelection::of(visit, &self.client, count).await?;
         for ((partition, range), stored) in selection.ranges.iter_mut().zip(selection.stored.values()) {
             *range = within(self.ends.get(partition).copied().unwrap_or(range.start)..range.end, stored);
         }
-        let sieve = RecordSieve::new(visit, &self.client, topic, self.filter.clone()).await;
+        let sieve = RecordSieve::new(visit, &self.client, topic, self.filter.clone()).await?;
         let mut scan = RecordScan::new(&sieve, &selection.ranges, ScanOrder::NewestFirst, LOOK.rows, make_row);
         let rows = scan.collect(LOOK).await?;
         self.ends.extend(selection.ranges.iter().map(|(partition, range)| (*partition, range.end)));
@@ -128,15 +130,15 @@ impl LiveView {
             selection.unstable = 0;
         }
         self.gaps = gaps(visit, &selection, &scan);
-        Ok((selection, rows, scan.windows.left()))
+        Ok((selection, rows, scan))
     }
 
     fn tally(&self) -> Markup {
-        let (text, partition) = (self.visit.text("q"), self.visit.text("partition"));
+        let partition = self.visit.text("partition");
         html! {
             @if self.shown == 0 { "No new records" } @else { (counted(self.shown, "new record")) }
             @if !partition.is_empty() { " in partition " (name(partition)) }
-            @if self.filter.is_some() { " matching " (name(text)) }
+            @if self.filter.is_some() { " matching the search" }
             @if self.skipped > 0 { ", " (grouped(self.skipped)) " skipped" }
             "."
         }

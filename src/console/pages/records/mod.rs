@@ -2,19 +2,22 @@
 //!
 //! ```text
 //!  browse  search  live  download  record  produce    the pages
-//!  table   values                                     how records look
+//!  controls  table  values                            how records look
 //!  scan                                               fetches, and has the work done off the runtime's threads
 //!  selection  filter  decoding                        which records are meant, and what they say
-//!  merge   window   json_text                         pure: the order of partitions, the way through one, JSON
+//!  merge   window   formats   columns                 pure: merging, scanning a partition, decoders, fields
 //! ```
 //!
 //! Invariant: the pages show what a consumer with `read_committed` gets.
 
 mod browse;
+mod columns;
+mod controls;
 mod decoding;
 mod download;
 mod draft;
 mod filter;
+mod formats;
 mod live;
 mod merge;
 mod produce;

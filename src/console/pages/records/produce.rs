@@ -227,10 +227,7 @@ async fn form(visit: &Visit, count: usize, copy: Option<RecordDraft>) -> Console
             }
         } }
     };
-    ConsolePage::new(MenuEntry::TOPICS, "Produce record")
-        .below(topic, visit.topic_link(topic))
-        .below("Messages", records_link(visit, topic, &[]))
-        .body(body)
+    ConsolePage::new(MenuEntry::TOPICS, "Produce record").below(topic, records_link(visit, topic, &[])).body(body)
 }
 
 fn schema_fields(

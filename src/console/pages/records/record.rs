@@ -1,4 +1,6 @@
 //! The page of one record. That of a dead letter shows the original beside it.
+//!
+//! The script also loads this page, with `inline=true`, to expand a row of a list.
 
 use std::ops::Range;
 use std::sync::Arc;
@@ -35,10 +37,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let found = requested_record(&visit, &visit.parameters[1], &visit.parameters[2]).await?;
     let (record, sieve, origin) = (found.0.clone(), Arc::clone(&found.2), LetterOrigin::read(&found.1.headers));
     let (partition, offset) = (record.partition, record.offset);
-    let (start, end) = visit.client().ends(topic, partition).await?;
-    let place = |found: Result<Option<ScannedRecord>, PageFailure>| Some(found.ok()??.offset);
-    let older = place(first_of(&sieve, partition, start.min(offset)..offset, ScanOrder::NewestFirst).await);
-    let newer = place(first_of(&sieve, partition, offset + 1..end.max(offset + 1), ScanOrder::OldestFirst).await);
+    let [older, newer] = if visit.flag("inline") { [None; 2] } else { neighbours(&visit, &sieve, &record).await? };
     let original = match (origin.partition, origin.offset) {
         (Some(partition), Some(offset)) => Some(read(&visit, &origin.topic, partition, offset).await),
         _ => None,
@@ -62,12 +61,24 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let rendering = visit.clone();
     let body = visit.registry().work(move |worker| body(&rendering, &found, &origin, original, worker)).await;
     ConsolePage::new(MenuEntry::TOPICS, format!("Partition {partition}, offset {offset}"))
-        .below(topic, visit.topic_link(topic))
-        .below("Messages", records_link(&visit, topic, &[]))
+        .below(topic, records_link(&visit, topic, &[]))
         .summary(summary(&visit, &record))
         .actions(actions)
         .body(body)
         .show()
+}
+
+/// The offsets of the records before and after one in its partition.
+async fn neighbours(
+    visit: &Visit,
+    sieve: &Arc<RecordSieve>,
+    record: &ScannedRecord,
+) -> Result<[Option<Offset>; 2], PageFailure> {
+    let (partition, offset) = (record.partition, record.offset);
+    let (start, end) = visit.client().ends(&sieve.topic, partition).await?;
+    let older = first_of(sieve, partition, start.min(offset)..offset, ScanOrder::NewestFirst).await;
+    let newer = first_of(sieve, partition, offset + 1..end.max(offset + 1), ScanOrder::OldestFirst).await;
+    Ok([older, newer].map(|found| Some(found.ok()??.offset)))
 }
 
 /// A record of this request's topic.
@@ -95,7 +106,7 @@ async fn read(
         }
         _ => {}
     }
-    let sieve = RecordSieve::new(visit, &client, topic, None).await;
+    let sieve = RecordSieve::new(visit, &client, topic, None).await?;
     let found = first_of(&sieve, partition, offset..offset + 1, ScanOrder::OldestFirst).await?;
     let mut record = found.ok_or_else(|| missing("it is a transaction marker, was aborted, or was compacted"))?;
     let content = record.content.take().ok_or_else(|| too_large("This record", &sieve))?;
@@ -128,7 +139,7 @@ fn summary(visit: &Visit, record: &ScannedRecord) -> Markup {
     let codec = batch.codec().ok().filter(|codec| *codec != ottla_records::Codec::None);
     html! {
         @if batch.timestamp_type_is_append() { "Appended " } @else { "Created " }
-        (clock(record.timestamp_ms)) " UTC"
+        (clock(record.timestamp_ms)) " " span.zone { "UTC" }
         @if record.timestamp_ms >= 0 && age_ms >= 1000 { ", " (time_span(age_ms)) " ago" }
         @if batch.has_producer() { " · producer " (batch.producer_id) }
         @if batch.is_transactional() { " · in a committed transaction" }
@@ -195,7 +206,7 @@ fn parts(visit: &Visit, found: &WholeRecord, prefix: &str, worker: &mut SchemaWo
             section.card {
                 @match (stored_part(content, part), sieve.decoder.decode(content, part, worker)) {
                     (Some(stored), Some(decoded)) => {
-                        @let (kind, shown) = whole(&decoded.bytes);
+                        @let (kind, shown) = whole(decoded.format, &decoded.bytes);
                         header {
                             h2 { (title(part.label())) }
                             @if let Some(schema) = &decoded.schema {
@@ -203,6 +214,7 @@ fn parts(visit: &Visit, found: &WholeRecord, prefix: &str, worker: &mut SchemaWo
                                 a href=(subject_link(visit, &schema.subject).with("version", schema.version)) {
                                     (name(&schema.subject)) ", version " (schema.version)
                                 }
+                                span.muted.nowrap { "schema ID " (schema.id) }
                                 @if let Some(message) = &decoded.message { code { (name(message)) } }
                             } @else {
                                 (badge(Tone::Plain, kind))

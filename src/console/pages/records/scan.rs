@@ -6,6 +6,7 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use super::columns::FieldColumns;
 use super::decoding::PartDecoder;
 use super::filter::RecordFilter;
 use super::merge::{MergedRow, MergedWindows, OffsetRanges, offset_count};
@@ -36,13 +37,14 @@ pub(super) struct RecordSieve {
     pub topic: String,
     pub decoder: PartDecoder,
     pub filter: Option<RecordFilter>,
-    /// The first record that the filter has seen as bytes although it names a schema.
+    pub columns: FieldColumns,
+    /// The first record that the filter has seen as bytes because it could not be decoded.
     pub undecoded: OnceLock<String>,
     pub record_bytes_max: usize,
     pub memory: HttpMemory,
     /// For the one record of a page that holds it whole.
     pub record_room: OnceLock<FairPermit>,
-    registry: SchemaRegistry,
+    pub registry: SchemaRegistry,
     client: KafkaClient,
 }
 
@@ -82,21 +84,22 @@ impl RecordSieve {
         client: &KafkaClient,
         topic: &str,
         filter: Option<RecordFilter>,
-    ) -> Arc<Self> {
-        let (decoder, registry) = (PartDecoder::new(visit, topic).await, visit.registry());
+    ) -> Result<Arc<Self>, PageFailure> {
+        let (decoder, registry) = (PartDecoder::new(visit, topic).await?, visit.registry());
         let (topic, client) = (topic.to_owned(), client.clone());
         let (record_bytes_max, memory, undecoded) = (visit.record_bytes_max(), visit.caller.memory(), OnceLock::new());
-        Arc::new(RecordSieve {
+        Ok(Arc::new(RecordSieve {
             topic,
             decoder,
             filter,
+            columns: FieldColumns::parse(visit.text("columns")),
             undecoded,
             record_bytes_max,
             memory,
             record_room: OnceLock::new(),
             registry,
             client,
-        })
+        }))
     }
 
     /// A record that is too large to be read is picked, so that no search misses it in silence.
@@ -129,13 +132,14 @@ impl<T: Send + 'static> RecordScan<T> {
         let (windows, is_long) =
             (MergedWindows::new(ranges, order, rows), sieve.filter.is_some() || rows > PAGE_ROWS_MAX);
         let (sieve, memory_wait) = (Arc::clone(sieve), MEMORY_WAIT);
+        let copies = if sieve.decoder.formats.iter().any(|format| format.expands()) { 4 } else { 2 };
         RecordScan {
             sieve,
             windows,
             failures: Vec::new(),
             deleted: 0,
             memory_wait,
-            copies: 2,
+            copies,
             make_row,
             is_long,
             stalls: 0,

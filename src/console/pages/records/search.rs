@@ -11,6 +11,7 @@ use maud::{Markup, html};
 use tokio::time::Instant;
 
 use super::filter::RecordFilter;
+use super::formats::PartFormat;
 use super::merge::offset_count;
 use super::scan::{RecordScan, RecordSieve, ScanLimits};
 use super::selection::{RecordSelection, chosen_link, order_of};
@@ -58,7 +59,7 @@ pub(super) async fn first_step(visit: &Visit, count: usize, filter: RecordFilter
             } @else if rows.is_empty() && !goes_on {
                 (empty("No matching records", html! { p { "Try a shorter search term or fewer filters." } }))
             } @else {
-                (record_table(visit, &rows, None))
+                (record_table(visit, &search.scan.sieve.columns, &rows, None))
             }
         }
     })
@@ -77,7 +78,9 @@ pub(super) async fn updates(visit: Visit, count: usize, filter: RecordFilter) ->
 
 /// A key lies in one partition as a rule, but nothing says which hash its producer has used.
 fn key_advice(visit: &Visit, count: usize, filter: &RecordFilter) -> Markup {
-    let Some(key) = filter.exact_key().filter(|_| count > 1 && visit.text("partition").is_empty()) else {
+    // With a decoder, the text is not the bytes that were hashed.
+    let is_plain = matches!(visit.text(PartFormat::PARAMETERS[0]), "" | "string");
+    let Some(key) = filter.exact_key().filter(|_| is_plain && count > 1 && visit.text("partition").is_empty()) else {
         return html! {};
     };
     let link = |partitioner: Partitioner| {
@@ -97,7 +100,7 @@ impl RecordSearch {
     async fn begin(visit: &Visit, count: usize, filter: RecordFilter) -> Result<RecordSearch, PageFailure> {
         let (client, _permit) = visit.reader()?;
         let selection = RecordSelection::of(visit, &client, count).await?;
-        let sieve = RecordSieve::new(visit, &client, &visit.parameters[0], Some(filter)).await;
+        let sieve = RecordSieve::new(visit, &client, &visit.parameters[0], Some(filter)).await?;
         let scan = RecordScan::new(&sieve, &selection.ranges, order_of(visit), RUN.rows, make_row);
         let before = ["found", "searched", "bytes"].map(|name| visit.text(name).parse().unwrap_or(0));
         Ok(RecordSearch { visit: visit.clone(), selection, scan, before, found: 0, began: client.env().now(), _permit })
@@ -116,7 +119,7 @@ impl RecordSearch {
         }
         self.found += rows.len();
         let mut updates = vec![
-            PageUpdate::append("rows", record_rows(&self.visit, &rows)),
+            PageUpdate::append("rows", record_rows(&self.visit, &self.scan.sieve.columns, &rows)),
             PageUpdate::replace("progress", self.progress()),
         ];
         let gaps = gaps(&self.visit, &self.selection, &self.scan);

@@ -8,6 +8,8 @@ use std::ops::Range;
 
 use futures_util::future::join_all;
 
+use super::filter::CONDITIONS;
+use super::formats::PartFormat;
 use super::merge::OffsetRanges;
 use super::window::ScanOrder;
 use crate::kit::{Link, PageFailure, Visit};
@@ -17,8 +19,10 @@ use ottla_tools::records::LogPosition;
 
 /// Most partitions that are shown together: each needs a fetch, and a place in every link.
 pub(super) const MERGED_MAX: usize = 1000;
-/// The parameters that say which records are meant, wherever they lie.
-pub(super) const CHOICES: [&str; 6] = ["partition", "q", "in", "name", "match", "cause"];
+/// The parameters that say which records are meant, besides the conditions.
+const CHOICES: [&str; 5] = ["partition", "cause", "from", "until", "order"];
+/// The parameters that say how records are shown.
+const DISPLAY: [&str; 4] = [PartFormat::PARAMETERS[0], PartFormat::PARAMETERS[1], "zone", "columns"];
 /// The times with which ListOffsets asks for the ends of a log.
 const START: i64 = -2;
 const END: i64 = -1;
@@ -55,9 +59,11 @@ pub(super) fn order_of(visit: &Visit) -> ScanOrder {
     }
 }
 
-/// A page below the records of a topic.
+/// A page below the records of a topic. In this request's topic, it shows records as this page does.
 pub(super) fn records_link(visit: &Visit, topic: &str, below: &[&str]) -> Link {
-    visit.link(&[&["topics", topic, "records"][..], below].concat())
+    let link = visit.link(&[&["topics", topic, "records"][..], below].concat());
+    let kept = DISPLAY.into_iter().filter(|_| topic == visit.parameters[0]);
+    kept.fold(link, |link, name| link.with(name, visit.text(name)))
 }
 
 pub(super) fn record_link(visit: &Visit, topic: &str, partition: PartitionIndex, offset: Offset) -> Link {
@@ -67,7 +73,7 @@ pub(super) fn record_link(visit: &Visit, topic: &str, partition: PartitionIndex,
 /// A page below the records of this request's topic, with what the person has chosen.
 pub(super) fn chosen_link(visit: &Visit, below: &[&str]) -> Link {
     let link = records_link(visit, &visit.parameters[0], below);
-    CHOICES.into_iter().chain(["from", "until", "order"]).fold(link, |link, name| link.with(name, visit.text(name)))
+    CONDITIONS.into_iter().flatten().chain(CHOICES).fold(link, |link, name| link.with(name, visit.text(name)))
 }
 
 impl RecordSelection {

@@ -1,24 +1,26 @@
-//! What the lists of records share: the frame, the form above them, their rows, and what they say of missing records.
+//! What the lists of records share: their table and rows, and what they say of missing records.
 
 use maud::{Markup, html};
+use regex::bytes::Regex;
 
-use super::filter::{PLACES, TESTS};
+use super::columns::FieldColumns;
+use super::controls::column_choice;
+use super::decoding::DecodedPart;
 use super::scan::{RecordScan, RecordSieve};
-use super::selection::{MERGED_MAX, RecordSelection, chosen_link, order_of, record_link, records_link};
-use super::values::{clock, excerpt};
+use super::selection::{RecordSelection, chosen_link, order_of, record_link};
+use super::values::{clock, excerpt, excerpt_as};
 use super::window::{ScanOrder, ScannedRecord};
-use crate::kit::forms::{field, hidden};
+use crate::kit::Visit;
 use crate::kit::parts::{Tone, badge, banner, name};
-use crate::kit::{ConsolePage, Visit};
-use crate::pages::topics::topic_page;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
-use ottla_base::phrases::{byte_size, counted};
+use ottla_base::phrases::{byte_size, counted, printable};
 use ottla_registry::SchemaWorker;
 use ottla_tools::records::KeyOrValue;
-use ottla_web::{Operation, ResourceType};
+use ottla_tools::records::json_text::unquoted;
 
 /// Of a key and of a value in a row.
 const EXCERPT_BYTES: [usize; 2] = [80, 300];
+const FIELD_EXCERPT_BYTES: usize = 100;
 const FAILURES_SHOWN_MAX: usize = 5;
 
 /// A record in a list.
@@ -26,129 +28,135 @@ pub(super) struct RecordRow {
     partition: PartitionIndex,
     offset: Offset,
     timestamp_ms: WallMillis,
-    /// Key and value.
-    cells: [Markup; 2],
+    key: Markup,
+    value: ValueCells,
     bytes: Option<usize>,
+}
+
+enum ValueCells {
+    /// No column is chosen, or the value has none of their fields.
+    Whole(Markup),
+    /// One for each column; `None` if the value lacks the field.
+    Fields(Vec<Option<FieldCell>>),
+}
+
+struct FieldCell {
+    shown: Markup,
+    is_number: bool,
 }
 
 pub(super) fn make_row(record: ScannedRecord, sieve: &RecordSieve, worker: &mut SchemaWorker) -> RecordRow {
     let ScannedRecord { partition, offset, timestamp_ms, content, .. } = record;
-    let cells = KeyOrValue::BOTH.map(|part| {
-        let is_value = part == KeyOrValue::Value;
-        let Some(content) = &content else {
-            return html! { @if is_value { (badge(Tone::Warn, "too large to display")) } };
-        };
-        let Some(decoded) = sieve.decoder.decode(content, part, worker) else {
-            return html! { @if is_value { (badge(Tone::Plain, "tombstone")) } @else { span.muted { "null" } } };
-        };
-        let marker = sieve.filter.as_ref().and_then(|filter| filter.marker(part));
+    let Some(content) = content else {
+        let value = ValueCells::Whole(badge(Tone::Warn, "too large to display"));
+        return RecordRow { partition, offset, timestamp_ms, key: html! {}, value, bytes: None };
+    };
+    let marker = |part| sieve.filter.as_ref().and_then(|filter| filter.marker(part));
+    let line = |part: KeyOrValue, decoded: &DecodedPart| {
+        let shown = excerpt_as(decoded.format, &decoded.bytes, EXCERPT_BYTES[part as usize], marker(part));
         html! {
-            bdi.clip.mono dir="ltr" { (excerpt(&decoded.bytes, EXCERPT_BYTES[part as usize], marker)) }
+            bdi.clip.mono dir="ltr" { (shown) }
             @if let Some(why) = &decoded.failure { small.clip { "Not decoded: " (name(why)) } }
         }
-    });
-    let bytes = content.map(|content| [content.key, content.value].iter().flatten().map(|bytes| bytes.len()).sum());
-    RecordRow { partition, offset, timestamp_ms, cells, bytes }
+    };
+    let key = match sieve.decoder.decode(&content, KeyOrValue::Key, worker) {
+        Some(decoded) => line(KeyOrValue::Key, &decoded),
+        None => html! { span.muted { "null" } },
+    };
+    let value = match sieve.decoder.decode(&content, KeyOrValue::Value, worker) {
+        Some(decoded) => {
+            match sieve.columns.cells(&decoded.bytes, |json| field_cell(json, marker(KeyOrValue::Value))) {
+                Some(cells) if decoded.failure.is_none() => ValueCells::Fields(cells),
+                _ => ValueCells::Whole(line(KeyOrValue::Value, &decoded)),
+            }
+        }
+        None => ValueCells::Whole(badge(Tone::Plain, "tombstone")),
+    };
+    let bytes = Some([content.key, content.value].iter().flatten().map(|bytes| bytes.len()).sum());
+    RecordRow { partition, offset, timestamp_ms, key, value, bytes }
 }
 
-/// The frame of the tab, with the buttons that lead to its other pages.
-pub(super) fn records_page(visit: &Visit) -> ConsolePage {
-    let topic = &*visit.parameters[0];
-    let may = |operation| visit.caller.may_see(operation, ResourceType::Topic, topic);
-    let live = ["from", "until", "order"].iter().fold(chosen_link(visit, &["live"]), |link, name| link.with(name, ""));
-    topic_page(visit, topic, "records").actions(html! {
-        @if may(Operation::Read) {
-            a.button href=(live) { "Live tail" }
-            a.button href=(chosen_link(visit, &["download"])) title="Download all matching records as JSON Lines" {
-                "Download"
-            }
-        }
-        @if may(Operation::Write) { a.button.primary href=(records_link(visit, topic, &["new"])) { "Produce record" } }
-    })
-}
-
-/// The form that chooses the records of a topic with `count` partitions.
-pub(super) fn choice_form(visit: &Visit, count: usize) -> Markup {
-    let (all, cause) = (records_link(visit, &visit.parameters[0], &[]), visit.text("cause"));
-    let partitions = (0..count).map(|partition| (partition.to_string(), partition.to_string()));
-    let partition = field(visit, "partition", "Partition");
-    html! {
-        form.card.padded.filters.choice role="search" aria-label="Messages" action=(all) {
-            div.field.widest {
-                label for="field-q" { "Search" }
-                input #field-q type="search" name="q" value=(visit.text("q")) placeholder="Text to search for"
-                    autocomplete="off" autocapitalize="none" spellcheck="false";
-            }
-            (field(visit, "in", "Search in").select(PLACES))
-            (field(visit, "name", "Name").placeholder("Header name or JSON pointer").text())
-            (field(visit, "match", "Operator").select(TESTS))
-            @if count > MERGED_MAX {
-                (partition.initial("0").number())
-            } @else if count > 1 {
-                (partition.select([(String::new(), "All".to_owned())].into_iter().chain(partitions)))
-            }
-            (field(visit, "from", "From").placeholder("offset, time, -2h").text())
-            (field(visit, "until", "Before").placeholder("now").text())
-            @if !cause.is_empty() { (hidden("cause", cause)) }
-            button { "Apply" }
-            @if !chosen_link(visit, &[]).with("order", "").parameters().is_empty() {
-                a.button.quiet href=(all) { "Clear" }
-            }
-        }
-        @if !cause.is_empty() {
-            (banner(Tone::Plain, "Showing dead-letter records for the selected cause, including redriven \
-                records", html! {
-                @let causes = visit.link(&["dead-letters", "topic"]).with("name", &visit.parameters[0]);
-                p { a href=(causes) { "All causes" } }
-            }))
-        }
-    }
+fn field_cell(json: &str, marker: Option<&Regex>) -> FieldCell {
+    let text = excerpt(unquoted(json).as_bytes(), FIELD_EXCERPT_BYTES, marker);
+    let is_number = json.starts_with(|first: char| first == '-' || first.is_ascii_digit());
+    FieldCell { shown: html! { bdi.clip.mono.muted[json == "null"] dir="ltr" { (text) } }, is_number }
 }
 
 /// A table whose body has the id `rows`. One that follows a topic has `rows_max`, and only one order.
-pub(super) fn record_table(visit: &Visit, rows: &[RecordRow], rows_max: Option<usize>) -> Markup {
+pub(super) fn record_table(
+    visit: &Visit,
+    columns: &FieldColumns,
+    rows: &[RecordRow],
+    rows_max: Option<usize>,
+) -> Markup {
     let (state, other) = match order_of(visit) {
         ScanOrder::NewestFirst => ("descending", "oldest"),
         ScanOrder::OldestFirst => ("ascending", "newest"),
     };
+    let has_number = |column: usize| {
+        let is_number = |cells: &[Option<FieldCell>]| cells[column].as_ref().is_some_and(|cell| cell.is_number);
+        rows.iter().any(|row| matches!(&row.value, ValueCells::Fields(cells) if is_number(cells)))
+    };
+    let (fields, timestamp) = (columns.names(), html! { "Timestamp (" span.zone { "UTC" } ")" });
     html! {
-        div.scroll role="region" aria-label="Messages" tabindex="0" { table.records {
+        (column_choice(visit, columns))
+        div.scroll role="region" aria-label="Records" tabindex="0" { table.records.with-fields[!fields.is_empty()] {
             thead { tr {
                 th.number scope="col" { "Offset" }
                 th.number scope="col" { "Partition" }
                 @if rows_max.is_some() {
-                    th scope="col" { "Timestamp (UTC)" }
+                    th scope="col" { (timestamp) }
                 } @else {
                     th scope="col" aria-sort=(state) {
                         a href=(chosen_link(visit, &[]).with("order", other)) title={ "Show " (other) " first" } {
-                            "Timestamp (UTC)"
+                            (timestamp)
                         }
                     }
                 }
                 th scope="col" { "Key" }
-                th scope="col" { "Value" }
+                @if fields.is_empty() { th scope="col" { "Value" } }
+                @for (column, field) in fields.iter().enumerate() {
+                    th.number[has_number(column)] scope="col" { (name(field)) }
+                }
                 th.number scope="col" { "Size" }
             } }
-            tbody #rows data-rows-max=[rows_max] { (record_rows(visit, rows)) }
+            tbody #rows data-rows-max=[rows_max] { (record_rows(visit, columns, rows)) }
         } }
     }
 }
 
-pub(super) fn record_rows(visit: &Visit, rows: &[RecordRow]) -> Markup {
+pub(super) fn record_rows(visit: &Visit, columns: &FieldColumns, rows: &[RecordRow]) -> Markup {
+    let fields = columns.names();
+    let span = Some(fields.len()).filter(|span| *span > 1);
     html! {
         @for row in rows {
-            tr {
+            tr.record {
                 td.number {
+                    button.expander type="button" aria-expanded="false"
+                        aria-label={ "Details of offset " (row.offset) " in partition " (row.partition) } {}
                     a href=(record_link(visit, &visit.parameters[0], row.partition, row.offset)) { (row.offset) }
                 }
                 td.number { (row.partition) }
                 td { (clock(row.timestamp_ms)) }
-                td.key { (row.cells[0]) }
-                td.value { (row.cells[1]) }
-                td.number.muted { @if let Some(bytes) = row.bytes { (byte_size(bytes as u64)) } }
+                td.key { (row.key) }
+                @match &row.value {
+                    ValueCells::Whole(shown) => td.value colspan=[span] { (shown) },
+                    ValueCells::Fields(cells) => @for (field, cell) in fields.iter().zip(cells) {
+                        @let is_number = cell.as_ref().is_some_and(|cell| cell.is_number);
+                        td.field-cell.number[is_number] data-name=(printable(field)) {
+                            @if let Some(cell) = cell { (cell.shown) }
+                        }
+                    },
+                }
+                td.number.muted.size { @if let Some(bytes) = row.bytes { (byte_size(bytes as u64)) } }
             }
         }
     }
+}
+
+/// The number of cells in a row.
+pub(super) fn table_width(columns: &FieldColumns) -> usize {
+    5 + columns.names().len().max(1)
 }
 
 /// Says which records a list lacks, and why; nothing if it lacks none.

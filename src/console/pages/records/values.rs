@@ -7,6 +7,7 @@ use std::fmt::Write;
 use maud::{Markup, html};
 use regex::bytes::Regex;
 
+use super::formats::PartFormat;
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{byte_size, printable};
 use ottla_base::timestamps::timestamp_text;
@@ -37,7 +38,7 @@ pub(in crate::pages) fn printable_lines(text: &str) -> String {
     shown
 }
 
-/// `2026-02-05 19:14:42.000`, in UTC.
+/// `2026-02-05 19:14:42.000`, in UTC. The script converts it if the URL asks for local time.
 pub(super) fn clock(ms: WallMillis) -> Markup {
     if !(0..=253_402_300_799_999).contains(&ms) {
         return html! { span.muted { @if ms == -1 { "none" } @else { (ms) } } };
@@ -45,7 +46,7 @@ pub(super) fn clock(ms: WallMillis) -> Markup {
     let exact = timestamp_text(ms);
     let (day, time) = exact.split_once('T').unwrap_or_default();
     html! {
-        time.nowrap datetime=(exact) {
+        time.nowrap.clock datetime=(exact) {
             span.muted { (day) } " " (time.get(..8).unwrap_or(time)) span.muted { (format!(".{:03}", ms % 1000)) }
         }
     }
@@ -53,7 +54,12 @@ pub(super) fn clock(ms: WallMillis) -> Markup {
 
 /// About `bytes_max` bytes on one line: the first, or those around the first match of `marker`.
 pub(super) fn excerpt(bytes: &[u8], bytes_max: usize, marker: Option<&Regex>) -> Markup {
-    let Some(text) = as_text(bytes).filter(|text| !text.is_empty()) else {
+    excerpt_as(PartFormat::Auto, bytes, bytes_max, marker)
+}
+
+/// As [`excerpt`], for what a decoder has made.
+pub(super) fn excerpt_as(format: PartFormat, bytes: &[u8], bytes_max: usize, marker: Option<&Regex>) -> Markup {
+    let Some(text) = text_of(format, bytes).filter(|text| !text.is_empty()) else {
         let front = &bytes[..bytes.len().min(bytes_max / 3)];
         return html! {
             span.muted { @if bytes.is_empty() { "empty" } @else { "hex " } }
@@ -79,12 +85,15 @@ pub(super) fn excerpt(bytes: &[u8], bytes_max: usize, marker: Option<&Regex>) ->
     }
 }
 
-/// What bytes without a schema are, and all of them that a page has room for.
-pub(super) fn whole(bytes: &[u8]) -> (&'static str, Markup) {
-    let (kind, shown_bytes, shown) = match as_text(bytes) {
+/// What the bytes from a decoder are, and all of them that a page has room for.
+pub(super) fn whole(format: PartFormat, bytes: &[u8]) -> (&'static str, Markup) {
+    let may_indent = format != PartFormat::String;
+    let (kind, shown_bytes, shown) = match text_of(format, bytes) {
         Some("") => return ("Empty", html! { p.muted { "Zero bytes (not null)." } }),
-        Some(text) if text.len() <= COLOURED_BYTES_MAX && is_json(text) => ("JSON", text.len(), coloured(text)),
-        Some(text) => match Some(text).filter(|text| text.len() <= TEXT_BYTES_MAX).and_then(indented) {
+        Some(text) if may_indent && text.len() <= COLOURED_BYTES_MAX && is_json(text) => {
+            ("JSON", text.len(), coloured(text))
+        }
+        Some(text) => match Some(text).filter(|text| may_indent && text.len() <= TEXT_BYTES_MAX).and_then(indented) {
             Some(json) => ("JSON", text.len(), html! { (printable_lines(&json)) }),
             None => {
                 let front = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
@@ -102,7 +111,11 @@ pub(super) fn whole(bytes: &[u8]) -> (&'static str, Markup) {
             p.muted { "Showing the first " (byte_size(shown_bytes as u64)) ". Download to get the full content." }
         }
     };
-    (kind, body)
+    (if format == PartFormat::Auto { kind } else { format.label() }, body)
+}
+
+fn text_of(format: PartFormat, bytes: &[u8]) -> Option<&str> {
+    if format == PartFormat::Auto { as_text(bytes) } else { str::from_utf8(bytes).ok() }
 }
 
 fn coloured(json: &str) -> Markup {
@@ -154,10 +167,10 @@ mod tests {
 
     #[test]
     fn a_whole_value_keeps_its_numbers_and_lines() {
-        let (kind, json) = whole(br#"{"id":9223372036854775807}"#);
+        let (kind, json) = whole(PartFormat::Auto, br#"{"id":9223372036854775807}"#);
         assert!(kind == "JSON" && json.into_string().contains(">9223372036854775807<"));
         assert_eq!(printable_lines("a\tb\r\n\n\u{1b}c"), "a\tb\\r\n\n\\u{1b}c");
-        let (kind, binary) = whole(&[0xff; 20_000]);
+        let (kind, binary) = whole(PartFormat::Auto, &[0xff; 20_000]);
         assert!(kind == "Binary" && binary.into_string().contains("the first 16.0 KiB"));
     }
 }
