@@ -96,29 +96,36 @@ impl PageFrame<'_> {
     fn heading(&self, page: &ConsolePage, is_live: bool) -> Markup {
         let is_entry =
             self.request.path.iter().all(|segment| segment == page.entry.path) && self.request.path.len() < 2;
-        html! {
-            div.heading {
-                div {
-                    @if !is_entry {
-                        nav.way aria-label="Breadcrumb" {
-                            a href=(self.link(page.entry.path)) { (page.entry.name) }
-                            @for (above, link) in &page.above { a href=(link) { (name(above)) } }
-                        }
-                    }
-                    h1 { (name(&page.title)) }
-                    div #summary .summary data-live[is_live] { (page.summary) }
-                }
-                div.actions {
-                    @if is_live { button.quiet.live type="button" data-pause hidden { "Pause updates" } }
-                    (page.actions)
+        let title = html! {
+            @if !is_entry {
+                nav.way aria-label="Breadcrumb" {
+                    a href=(self.link(page.entry.path)) { (page.entry.name) }
+                    @for (above, link) in &page.above { a href=(link) { (name(above)) } }
                 }
             }
-            @if !page.tabs.is_empty() {
+            h1 { (name(&page.title)) }
+        };
+        let summary = html! { div #summary .summary data-live[is_live] { (page.summary) } };
+        let actions = html! {
+            div.actions {
+                @if is_live { button.quiet.live type="button" data-pause hidden { "Pause updates" } }
+                (page.actions)
+            }
+        };
+        if page.tabs.is_empty() {
+            return html! { div.heading { div { (title) (summary) } (actions) } };
+        }
+        // What differs between the tabs comes after them, so that they stay in place.
+        html! {
+            div.heading.tabbed {
+                div { (title) }
                 nav.tabs aria-label="Views" {
                     @for (tab, link, is_current) in &page.tabs {
                         a href=(link) aria-current=[is_current.then_some("page")] { (tab) }
                     }
                 }
+                (summary)
+                (actions)
             }
         }
     }

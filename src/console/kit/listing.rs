@@ -128,6 +128,12 @@ impl<'a, T> Listing<'a, T> {
         Listing { empty, ..self }
     }
 
+    /// The rows that [`Listing::render`] would show, for a column that is worth loading only for those.
+    pub(crate) fn shown(mut self, visit: &Visit) -> Vec<&'a T> {
+        self.cut_to_page(&ListQuery::new(visit, self.is_titled.then_some(self.title)));
+        self.rows
+    }
+
     pub(crate) fn render(mut self, visit: &Visit) -> Markup {
         let query = ListQuery::new(visit, self.is_titled.then_some(self.title));
         let (all, matching) = self.totals.unwrap_or_else(|| self.cut_to_page(&query));

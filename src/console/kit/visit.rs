@@ -11,7 +11,7 @@ use ottla_base::ids::WallMillis;
 use ottla_base::memory::{FairPermit, FairPool, http_record_bytes};
 use ottla_client::{KafkaClient, RetryPolicy};
 use ottla_registry::SchemaRegistry;
-use ottla_web::{Caller, SiteRequest, WebQuery};
+use ottla_web::{Caller, Operation, ResourceType, SiteRequest, WebQuery};
 
 /// A person is waiting, and can try again.
 const RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(5), ..RetryPolicy::DEFAULT };
@@ -123,6 +123,13 @@ impl Visit {
         self.here.clone()
     }
 
+    /// The first tab of a topic that the caller may open.
+    pub(crate) fn first_tab_link(&self, topic: &str) -> Link {
+        let may_read = self.caller.may_see(Operation::Read, ResourceType::Topic, topic);
+        if may_read { self.link(&["topics", topic, "records"]) } else { self.topic_link(topic) }
+    }
+
+    /// The Partitions tab of a topic.
     pub(crate) fn topic_link(&self, topic: &str) -> Link {
         self.link(&["topics", topic])
     }

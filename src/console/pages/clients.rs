@@ -147,7 +147,7 @@ fn some_topics(visit: &Visit, topics: Vec<&str>, has_more: bool) -> Markup {
         @if topics.is_empty() { (none()) }
         @for (place, topic) in topics.iter().take(TOPICS_SHOWN).enumerate() {
             @if place > 0 { br; }
-            a href=(visit.topic_link(topic)) { (name(topic)) }
+            a href=(visit.first_tab_link(topic)) { (name(topic)) }
         }
         @if more > 0 { small { "and " @if has_more { "at least " } (more) " more" } }
     }
@@ -204,7 +204,7 @@ fn versions(client: &ConnectedClient) -> Markup {
 fn topics(visit: &Visit, client: &ConnectedClient) -> Markup {
     let (rows, now_ms): (Vec<_>, _) = (client.topics.iter().collect(), visit.now_ms());
     Listing::titled("Topics", &rows)
-        .column("Name", |(topic, _)| html! { a href=(visit.topic_link(topic)) { (name(topic)) } })
+        .column("Name", |(topic, _)| html! { a href=(visit.first_tab_link(topic)) { (name(topic)) } })
         .column("Activity", |(_, used)| uses(used))
         .number("Produced", |(_, used)| Some(used.written_bytes).filter(|bytes| *bytes > 0), byte_size)
         .number("Last produced", |(_, used)| used.last_write_ms, |at_ms| moment(at_ms, now_ms))

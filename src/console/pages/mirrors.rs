@@ -70,7 +70,7 @@ async fn partitions(visit: Visit) -> PageOutcome {
             .render(&visit);
     ConsolePage::new(MenuEntry::MIRRORS, wanted)
         .summary(html! { "Copied by mirror " (name(&mirror.name)) " from " (name(&mirror.bootstrap_servers)) })
-        .actions(html! { a.button href=(visit.topic_link(wanted)) { "View topic" } })
+        .actions(html! { a.button href=(visit.first_tab_link(wanted)) { "View topic" } })
         .body(html! { div.stack { (silent_nodes(&found.silent)) } (table) })
         .live()
         .show()

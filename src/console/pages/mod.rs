@@ -58,7 +58,7 @@ pub(crate) fn routes() -> PageRoutes {
 pub(crate) fn list_of(path: &str) -> Option<ClusterList> {
     match (path, path.split('/').nth(1)) {
         ("/" | "/topics" | "/dead-letters", _) | (_, Some("balancing")) => Some(ClusterList::Topics),
-        (_, Some("acls" | "roles" | "users")) => Some(ClusterList::Acls),
+        ("/topics/{topic}/acls", _) | (_, Some("acls" | "roles" | "users")) => Some(ClusterList::Acls),
         _ => None,
     }
 }

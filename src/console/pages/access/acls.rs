@@ -2,12 +2,16 @@
 
 use maud::html;
 
-use super::{form_card, form_page, may_change, principal, resource, with_rights, without_authorizer};
+use super::{
+    authorizer_advice, form_card, form_page, may_change, principal, resource, with_rights, without_authorizer,
+};
 use crate::kit::forms::field;
 use crate::kit::parts::{command, empty, name, properties};
 use crate::kit::{ConsolePage, Link, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
-use ottla_base::phrases::counted;
-use ottla_security::acl::{Acl, AclRule, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD};
+use ottla_base::phrases::{counted, shell_word};
+use ottla_security::acl::{
+    Acl, AclFilter, AclRule, NameMatch, Operation, PatternType, Permission, ResourcePattern, ResourceType, WILDCARD,
+};
 use ottla_tools::access::{
     ALL_ACLS, AccessError, AclGrant, add_acls, check_new_acl, cluster_pattern, grants_of, operation_word, parse_host,
     remove_acls, resource_phrase, resource_word,
@@ -42,6 +46,25 @@ pub(super) async fn list(visit: Visit) -> PageOutcome {
         })
         .actions(html! { @if may_change { a.button.primary href=(visit.link(&["acls", "new"])) { "Add ACLs" } } })
         .body(table)
+        .show()
+}
+
+/// Fills the ACLs tab of a topic with the ACLs that apply to it by name, by prefix or by wildcard.
+pub(in crate::pages) async fn of_topic(visit: &Visit, topic: &str, page: ConsolePage) -> PageOutcome {
+    let (resource_type, name) = (Some(ResourceType::Topic), Some(topic.to_owned()));
+    let filter = AclFilter { resource_type, name, name_match: NameMatch::Applies, ..ALL_ACLS };
+    let acls = match visit.client().describe_acls(&filter).await.map_err(AccessError::from) {
+        Err(AccessError::NoAuthorizer) => return page.body(authorizer_advice()).show(),
+        acls => acls?,
+    };
+    let grants = grants_of(&acls);
+    let line = format!("ottla acls add --principal User:alice --producer --topic {}", shell_word(topic));
+    let table = Listing::new("ACLs", &grants).column("Principal", |grant| principal(visit, &grant.principal));
+    let table = with_rights(table).or_else(empty("No ACLs apply to this topic", command(&line)));
+    let new = visit.link(&["acls", "new"]).with("type", ResourceType::Topic.name()).with("name", topic);
+    page.summary(html! { "ACLs that apply to this topic by name, prefix or wildcard. Super users need no ACL." })
+        .actions(html! { @if may_change(visit) { a.button.primary href=(new) { "Add ACLs" } } })
+        .body(with_removal(table, visit).render(visit))
         .show()
 }
 

@@ -15,6 +15,8 @@ use ottla_security::acl::{
 use ottla_security::roles::{MEMBERS, USER, role_of};
 use ottla_tools::access::{AccessError, AclGrant, resource_phrase};
 
+pub(super) use acls::of_topic;
+
 pub(super) fn routes() -> PageRoutes {
     routes![
         GET "/users" => users::list,
@@ -134,6 +136,10 @@ fn form_page(page: ConsolePage, failure: Option<PageFailure>) -> PageOutcome {
 
 /// What stands in the place of roles and ACLs where they cannot exist.
 fn without_authorizer(entry: MenuEntry) -> PageOutcome {
+    ConsolePage::new(entry, entry.name).body(authorizer_advice()).show()
+}
+
+fn authorizer_advice() -> Markup {
     let advice = html! {
         p {
             "All clients have full access. To use ACLs and roles, first add an administrator and every node's \
@@ -142,6 +148,5 @@ fn without_authorizer(entry: MenuEntry) -> PageOutcome {
         }
         (command("authorizer.class.name=org.apache.kafka.metadata.authorizer.StandardAuthorizer"))
     };
-    let body = html! { section.card { (empty("This cluster has no authorizer", advice)) } };
-    ConsolePage::new(entry, entry.name).body(body).show()
+    html! { section.card { (empty("This cluster has no authorizer", advice)) } }
 }

@@ -45,20 +45,20 @@ pub(super) async fn preview(visit: Visit) -> PageOutcome {
         return page.failed(&PageFailure::invalid(why)).body(options(&visit)).show();
     }
     let body = html! {
-        (verdict(&plan, &report))
+        div.until-started { (verdict(&plan, &report)) }
         @if unread > 0 {
             @let title = format!("The dry run timed out before it read the last {}", counted(unread, "offset"));
             (banner(Tone::Warn, &title, html! {
                 p { "After this redrive completes, run another one to send the remaining records." }
             }))
         }
-        (sources(&visit, &report))
+        div.until-started { (sources(&visit, &report)) }
         div.columns.ragged {
             @if report.sent() > 0 { (card("Start redrive", confirmation(&visit, &plan, &report))) }
             (options(&visit))
         }
     };
-    page.summary(html! { "The counts come from a dry run. Records are sent only when you start the redrive." })
+    page.summary(html! { span.until-started { "The counts come from a dry run. No records have been sent yet." } })
         .body(body)
         .show()
 }

@@ -1,24 +1,38 @@
-//! The tab Activity: what holds a topic back, who writes and reads it, and which keys are hot.
+//! The tabs that show who uses a topic: its consumer groups, its clients and hot keys, and its ACLs.
 
-use futures_util::future::join4;
+use futures_util::future::{join, join3};
 use maud::html;
 
 use super::shared::{named_topic, topic_page};
 use crate::kit::{PageOutcome, Visit};
-use crate::pages::{clients, groups, hot_keys, transactions};
+use crate::pages::{access, clients, groups, hot_keys, transactions};
+
+pub(super) async fn consumers(visit: Visit) -> PageOutcome {
+    let topic = named_topic(&visit).await?.name;
+    let (held, groups) = join(transactions::holding(&visit, &[&topic]), groups::of_topic(&visit, &topic)).await;
+    topic_page(&visit, &topic, "consumers")
+        .summary(html! { "Consumer groups that read this topic, and their lag in it." })
+        .body(html! { div { (held) } (groups) })
+        .live()
+        .show()
+}
 
 /// It does not refresh itself, because the keys are sampled by reading records.
 pub(super) async fn show(visit: Visit) -> PageOutcome {
     let topic = named_topic(&visit).await?.name;
-    let (held, clients, groups, keys) = join4(
+    let (held, clients, keys) = join3(
         transactions::holding(&visit, &[&topic]),
         clients::of_topic(&visit, &topic),
-        groups::of_topic(&visit, &topic),
         hot_keys::of_topic(&visit, &topic),
     )
     .await;
     topic_page(&visit, &topic, "activity")
-        .summary(html! { "Clients and consumer groups that use this topic, and its key distribution." })
-        .body(html! { (held) (clients) (groups) (keys) })
+        .summary(html! { "Clients that use this topic, and its key distribution." })
+        .body(html! { (held) (clients) (keys) })
         .show()
+}
+
+pub(super) async fn acls(visit: Visit) -> PageOutcome {
+    let topic = named_topic(&visit).await?.name;
+    access::of_topic(&visit, &topic, topic_page(&visit, &topic, "acls")).await
 }

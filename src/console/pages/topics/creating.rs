@@ -10,6 +10,7 @@ use crate::kit::parts::{Tone, banner};
 use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
 use ottla_base::phrases::counted;
 use ottla_client::{NewPartitions, RetryPolicy, TopicDescription, TopicPlan};
+use ottla_tools::quantities::setting_value;
 
 const DEFAULT: &str = "Cluster default";
 const POLICIES: [(&str, &str); 4] = [
@@ -81,7 +82,7 @@ fn topic_form(visit: &Visit) -> ConsolePage {
                 (field(visit, "policy", "Cleanup policy").select(POLICIES))
                 (field(visit, "retention", "Retention time").select(RETENTIONS_MS))
             }
-            (more.placeholder("max.message.bytes=2000000").area(3))
+            (more.placeholder("max.message.bytes=2 MiB").area(3))
             div.row { button.primary { "Create topic" } a.button href=(visit.link(&["topics"])) { "Cancel" } }
         } } }
     })
@@ -103,7 +104,7 @@ fn plan(visit: &Visit) -> Result<TopicPlan, PageFailure> {
         partitions: visit.number("partitions", "Partitions")?,
         replicas: visit.number("replicas", "Replication factor")?,
         assignment: Vec::new(),
-        settings: settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect(),
+        settings: settings.into_iter().map(|(key, value)| (key.to_owned(), setting_value(key, value))).collect(),
     })
 }
 

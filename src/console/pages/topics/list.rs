@@ -1,21 +1,28 @@
-//! The list of topics. It takes one Metadata request, and two questions to each broker.
+//! The list of topics. It takes one Metadata request, two requests to each broker, and one DescribeConfigs request for
+//! the topics on the page.
+
+use std::collections::BTreeMap;
 
 use futures_util::future::join3;
 use maud::{Markup, html};
 
 use super::shared::{byte_rate, health_badge, may, missing_loads};
-use crate::kit::parts::{command, empty, name};
+use crate::kit::parts::{command, empty, name, none};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
 use crate::pages::tier_parts::badges;
 use ottla_admin::tier::{TierMode, TopicTierFacts};
 use ottla_base::phrases::{byte_size, counted, grouped};
-use ottla_client::facts::TopicLoad;
+use ottla_client::facts::{TopicLoad, TopicLoads};
 use ottla_client::{ReplicationHealth, TopicDescription};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+const COUNT_NOTE: &str = "Record counts are end offsets minus start offsets. Compacted topics and topics with \
+    transactions hold fewer records than that. A dash means that a value is unknown.";
 
 struct TopicListRow<'a> {
     topic: &'a TopicDescription,
     health: ReplicationHealth,
+    /// `None` unless the leaders of all partitions have reported.
     load: Option<&'a TopicLoad>,
     tier: Option<&'a TopicTierFacts>,
 }
@@ -33,28 +40,16 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let tier = tier.unwrap_or_default();
     let (topics, with_internal) = (topics?, visit.flag("internal"));
     let rows = topics.iter().filter(|topic| with_internal || !topic.looks_internal()).map(|topic| {
-        let load = loads.as_ref().ok().and_then(|loads| loads.topics.get(&topic.name));
+        let load = loads.as_ref().ok().and_then(|loads| complete_load(loads, topic));
         TopicListRow { topic, health: topic.health(), load, tier: tier.topics.get(&topic.name) }
     });
     let rows: Vec<_> = rows.collect();
     let internal = topics.iter().filter(|topic| topic.looks_internal()).count();
     let switch = visit.here().with("page", "").with("internal", if with_internal { "" } else { "true" });
-    let table = Listing::new("Topics", &rows)
-        .searched(|row| row.topic.name.clone())
-        .column("Name", |row| {
-            html! { a href=(visit.topic_link(&row.topic.name)) { (name(&row.topic.name)) } (badges(row.tier)) }
-        })
-        .sorted(|a, b| a.topic.name.cmp(&b.topic.name))
-        .column("Health", |row| health_badge(row.health))
-        .sorted(|a, b| b.health.cmp(&a.health))
-        .number("Partitions", |row| Some(row.topic.partitions.len() as u64), grouped)
-        .number("Replication factor", |row| Some(row.topic.replication_factor() as u64), grouped)
-        .number("Size", |row| Some(row.load?.bytes), byte_size);
-    let has_tier = rows.iter().any(|row| row.tier_bytes().is_some());
-    let table = if has_tier { table.number("Tiered storage", |row| row.tier_bytes(), byte_size) } else { table };
-    let table = table
-        .number("Bytes in", |row| Some(row.load?.bytes_in_per_s), byte_rate)
-        .number("Bytes out", |row| Some(row.load?.bytes_out_per_s), byte_rate)
+    let shown: Vec<_> =
+        table(&visit, &rows, &BTreeMap::new()).shown(&visit).iter().map(|it| it.topic.name.clone()).collect();
+    let policies = cleanup_policies(&visit, shown).await;
+    let table = table(&visit, &rows, &policies)
         .tools(html! { @if internal > 0 {
             a.button.quiet.small href=(switch) {
                 (if with_internal { "Hide " } else { "Show " }) (counted(internal, "internal topic"))
@@ -69,9 +64,56 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::TOPICS, "Topics")
         .summary(html! { (summary(&rows)) })
         .actions(html! { @if may_create { a.button.primary href=(visit.link(&["new-topic"])) { "Create topic" } } })
-        .body(html! { (missing_loads(loads.as_ref().map(|loads| &loads.silent[..]))) (table) })
+        .body(html! {
+            (missing_loads(loads.as_ref().map(|loads| &loads.silent[..])))
+            (table)
+            @if !rows.is_empty() { small { (COUNT_NOTE) } }
+        })
         .live()
         .show()
+}
+
+fn table<'a>(
+    visit: &'a Visit,
+    rows: &'a [TopicListRow<'a>],
+    policies: &'a BTreeMap<String, String>,
+) -> Listing<'a, TopicListRow<'a>> {
+    let table = Listing::new("Topics", rows)
+        .searched(|row| row.topic.name.clone())
+        .column("Name", |row| {
+            html! { a href=(visit.first_tab_link(&row.topic.name)) { (name(&row.topic.name)) } (badges(row.tier)) }
+        })
+        .sorted(|a, b| a.topic.name.cmp(&b.topic.name))
+        .column("Health", |row| health_badge(row.health))
+        .sorted(|a, b| b.health.cmp(&a.health))
+        .column("Cleanup policy", |row| policies.get(&row.topic.name).map_or_else(none, |policy| name(policy)))
+        .number("Partitions", |row| Some(row.topic.partitions.len() as u64), grouped)
+        .number("Replication factor", |row| Some(row.topic.replication_factor() as u64), grouped)
+        .number("Records (at most)", |row| Some(row.load?.offsets), grouped)
+        .number("Size", |row| Some(row.load?.bytes), byte_size);
+    let has_tier = rows.iter().any(|row| row.tier_bytes().is_some());
+    let table = if has_tier { table.number("Tiered storage", |row| row.tier_bytes(), byte_size) } else { table };
+    let table = table.number("Bytes in", |row| Some(row.load?.bytes_in_per_s), byte_rate);
+    table.number("Bytes out", |row| Some(row.load?.bytes_out_per_s), byte_rate)
+}
+
+fn complete_load<'a>(loads: &'a TopicLoads, topic: &TopicDescription) -> Option<&'a TopicLoad> {
+    let mut leaders = topic.partitions.iter().map(|partition| partition.leader);
+    let is_complete = leaders.all(|leader| leader.is_some_and(|id| loads.silent.iter().all(|it| it.node != id.0)));
+    loads.topics.get(&topic.name).filter(|_| is_complete)
+}
+
+/// Of those among `topics` whose settings the caller may see. Asking for others would be logged as a denied request.
+async fn cleanup_policies(visit: &Visit, mut topics: Vec<String>) -> BTreeMap<String, String> {
+    topics.retain(|topic| may(visit, Operation::DescribeConfigs, topic));
+    if topics.is_empty() {
+        return BTreeMap::new();
+    }
+    let described = visit.client().describe_topic_configs(&topics).await.unwrap_or_default();
+    let policies = described.into_iter().filter_map(|(topic, configs)| {
+        Some((topic, configs.into_iter().find(|it| it.effective.name == "cleanup.policy")?.effective.value?))
+    });
+    policies.collect()
 }
 
 fn summary(rows: &[TopicListRow<'_>]) -> String {

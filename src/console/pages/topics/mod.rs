@@ -5,6 +5,7 @@ mod creating;
 mod deleting;
 mod list;
 mod partitions;
+mod retention;
 mod settings;
 mod shared;
 
@@ -18,7 +19,9 @@ pub(super) fn routes() -> PageRoutes {
         GET "/new-topic" => creating::new_topic,
         POST "/new-topic" => creating::create_topic,
         GET "/topics/{topic}" => partitions::show,
+        GET "/topics/{topic}/consumers" => activity::consumers,
         GET "/topics/{topic}/activity" => activity::show,
+        GET "/topics/{topic}/acls" => activity::acls,
         GET "/topics/{topic}/settings" => settings::of_topic,
         GET "/topics/{topic}/settings/{name}" => settings::one,
         POST "/topics/{topic}/settings/{name}" => settings::change,

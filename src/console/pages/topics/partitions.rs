@@ -1,4 +1,4 @@
-//! The first tab of a topic: its figures, and where each partition is stored.
+//! The Partitions tab of a topic: its figures, and where each partition is stored.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -29,7 +29,9 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let moves = reassignments(&visit, &topic).await;
     let body = html! {
         (missing_loads(answer.as_ref().map(|loads| &loads.silent[..])))
-        @if let Ok(loads) = &answer { (figures(&loads.total, stored)) }
+        @if let Ok(loads) = &answer {
+            (figures(&loads.total, loads.partitions.len() >= topic.partitions.len(), stored))
+        }
         (table(&visit, &topic, answer.as_ref().ok(), &moves, &tier))
     };
     topic_page(&visit, &topic.name, "")
@@ -65,13 +67,18 @@ fn actions(visit: &Visit, topic: &TopicDescription) -> Markup {
     }
 }
 
-fn figures(total: &TopicLoad, stored: Option<&TopicTierFacts>) -> Markup {
+/// `is_complete` is false if the leader of a partition has not reported.
+fn figures(total: &TopicLoad, is_complete: bool, stored: Option<&TopicTierFacts>) -> Markup {
+    let sum = |label, value: String, hint| match is_complete {
+        true => stat(label, value, hint),
+        false => stat(label, none(), "unknown while a partition is unavailable"),
+    };
     let records = format!("{} per second", counted(total.records_in_per_s.ceil() as u64, "record"));
     html! {
         div.stats {
-            (stat("Size", byte_size(total.bytes), "excluding replication"))
+            (sum("Size", byte_size(total.bytes), "excluding replication"))
             @if let Some(stored) = stored { (tier_parts::of_topic(stored)) }
-            (stat("Offsets", grouped(total.offsets), "end offsets minus start offsets"))
+            (sum("Offsets", grouped(total.offsets), "end offsets minus start offsets"))
             (stat("Bytes in", byte_rate(total.bytes_in_per_s), records))
             (stat("Bytes out", byte_rate(total.bytes_out_per_s), "to consumers"))
         }

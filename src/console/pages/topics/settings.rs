@@ -4,15 +4,17 @@
 
 use maud::{Markup, html};
 
+use super::retention::RetentionLimits;
 use super::shared::{action_page, may, named_topic, topic_page, until_seen};
-use crate::kit::forms::field;
-use crate::kit::parts::{Tone, badge, banner, command, name, none};
+use crate::kit::forms::{field, hidden};
+use crate::kit::parts::{Tone, badge, card, command, name, none, properties};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
 use ottla_base::ids::BrokerId;
 use ottla_base::phrases::counted;
-use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue};
+use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, TopicDescription};
 use ottla_config::{Honoured, SettingRow, broker_row, topic_row};
 use ottla_security::acl::Operation;
+use ottla_tools::quantities::setting_value;
 
 type RowOfSetting = fn(&str) -> Option<&'static SettingRow>;
 
@@ -62,21 +64,28 @@ pub(super) async fn of_broker(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn one(visit: Visit) -> PageOutcome {
-    let (topic, config) = named_setting(&visit).await?;
-    form(&visit, &topic, &config).show()
+    let (topic, config, _) = named_setting(&visit).await?;
+    form(&visit, &topic.name, &config).show()
 }
 
 pub(super) async fn change(visit: Visit) -> PageOutcome {
-    let (topic, config) = named_setting(&visit).await?;
-    let (of, key, client) = (ConfigResource::Topic(topic.clone()), &config.effective.name, visit.client());
+    let (topic, config, all) = named_setting(&visit).await?;
+    let (of, key, client) = (ConfigResource::Topic(topic.name.clone()), &config.effective.name, visit.client());
     let value = match visit.exact("value") {
         _ if visit.flag("reset") => None,
-        Some(value) => Some(value.trim().to_owned()),
+        Some(text) => Some(setting_value(key, text.trim())),
         None => return Err(PageFailure::invalid("A value is required")),
     };
+    let new = value.clone().unwrap_or_else(|| inherited_value(&config));
+    let stricter = RetentionLimits::of(&all, Some((key, &new))).stricter_than(RetentionLimits::of(&all, None));
+    let unconfirmed = stricter.filter(|_| !visit.flag("confirm"));
     let changes = [ConfigChange { name: key.clone(), value: value.clone() }];
-    if let Err(error) = client.alter_configs(&of, &changes, false).await {
-        return form(&visit, &topic, &config).failed(&error.into()).show();
+    if let Err(error) = client.alter_configs(&of, &changes, unconfirmed.is_some()).await {
+        return form(&visit, &topic.name, &config).failed(&error.into()).show();
+    }
+    if let Some(limits) = unconfirmed {
+        let effect = Box::pin(limits.effect(&visit, &topic)).await;
+        return preview(&visit, &topic.name, &config, &new, effect).show();
     }
     until_seen(&visit, || async {
         let configs = client.describe_configs(&of).await?.unwrap_or_default();
@@ -84,7 +93,18 @@ pub(super) async fn change(visit: Visit) -> PageOutcome {
     })
     .await;
     let notice = if value.is_some() { format!("Updated {key}") } else { format!("Reset {key}") };
-    PageAnswer::done(visit.link(&["topics", &topic, "settings"]), notice)
+    PageAnswer::done(visit.link(&["topics", &topic.name, "settings"]), notice)
+}
+
+/// The value that applies once the topic's own is removed, in the unit of the topic's setting.
+fn inherited_value(config: &ConfigDescription) -> String {
+    let row = topic_row(&config.effective.name);
+    let set = |key: &str| config.synonyms.iter().find(|it| it.name == key)?.value.as_deref();
+    let of_broker = row.iter().flat_map(|row| row.synonyms).find_map(|(key, unit_ms)| match (set(key)?, *unit_ms) {
+        (text, 1) => Some(text.to_owned()),
+        (text, unit_ms) => Some(text.trim().parse::<i64>().ok()?.saturating_mul(unit_ms).max(-1).to_string()),
+    });
+    of_broker.or_else(|| Some(row?.default?.to_owned())).unwrap_or_default()
 }
 
 /// The settings of a resource, by their source; within one, the common first and those without effect last.
@@ -99,11 +119,14 @@ async fn described(visit: &Visit, of: &ConfigResource) -> Result<Vec<ConfigDescr
     Ok(configs)
 }
 
-async fn named_setting(visit: &Visit) -> Result<(String, ConfigDescription), PageFailure> {
-    let (topic, key) = (named_topic(visit).await?.name, &visit.parameters[1]);
-    let configs = described(visit, &ConfigResource::Topic(topic.clone())).await?;
-    let config = configs.into_iter().find(|config| config.effective.name == *key);
-    Ok((topic, config.ok_or_else(|| PageFailure::not_found(format!("Unknown topic setting {key}")))?))
+/// The topic and the setting that the path names, and all settings of the topic.
+async fn named_setting(
+    visit: &Visit,
+) -> Result<(TopicDescription, ConfigDescription, Vec<ConfigDescription>), PageFailure> {
+    let (topic, key) = (named_topic(visit).await?, &visit.parameters[1]);
+    let configs = described(visit, &ConfigResource::Topic(topic.name.clone())).await?;
+    let config = configs.iter().find(|config| config.effective.name == *key).cloned();
+    Ok((topic, config.ok_or_else(|| PageFailure::not_found(format!("Unknown topic setting {key}")))?, configs))
 }
 
 fn listing(configs: &[ConfigDescription], row_of: RowOfSetting) -> Listing<'_, ConfigDescription> {
@@ -128,17 +151,20 @@ fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
     let (key, row) = (&config.effective.name, topic_row(&config.effective.name));
     let (current, caveat) =
         (config.effective.value.as_deref().unwrap_or_default(), row.map(caveat).unwrap_or_default());
-    let hint = config.effective.meaning().map(|meaning| format!("Current value: {meaning}.")).unwrap_or_default();
+    let meaning = config.effective.meaning().map(|meaning| format!("Current value: {meaning}. ")).unwrap_or_default();
+    let hint = match key.rsplit('.').next() {
+        Some("ms") => {
+            format!("{meaning}Enter a duration such as 3 d or 12 h. A number without a unit is milliseconds.")
+        }
+        Some("bytes") => format!("{meaning}Enter a size such as 512 MiB or 1 GiB. A number without a unit is bytes."),
+        _ => meaning,
+    };
     let sources = Listing::titled("Sources, in order of precedence", &config.synonyms)
         .column("Source", |it| source(it.source))
         .column("Setting", |it| html! { span.mono { (name(&it.name)) } })
         .column("Value", value)
         .or_else(html! { p.muted.padded { "Not set. The default applies." } });
     let body = html! {
-        @if key.starts_with("retention.") || key == "cleanup.policy" {
-            (banner(Tone::Warn, "Records that exceed the new retention limits will be deleted within \
-                minutes", html! {}))
-        }
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
             (field(visit, "value", "Value").initial(current).hint(&hint).text())
             div.row {
@@ -153,6 +179,30 @@ fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
         .below("Settings", visit.link(&["topics", topic, "settings"]))
         .summary(html! { @if let Some(row) = row { (row.help) " " (caveat) } })
         .body(body)
+}
+
+/// Asks the user to confirm a change to the value `new`, which has this `effect` on the records.
+fn preview(visit: &Visit, topic: &str, config: &ConfigDescription, new: &str, effect: Markup) -> ConsolePage {
+    let (settings, current) = (visit.link(&["topics", topic, "settings"]), &config.effective);
+    let shown = |setting: &ConfigValue| {
+        let text = name(setting.value.as_deref().unwrap_or_default());
+        match setting.meaning() {
+            Some(meaning) => html! { (meaning) " " span.muted { "(" (text) ")" } },
+            None => text,
+        }
+    };
+    let changed = ConfigValue { value: Some(new.to_owned()), ..current.clone() };
+    let form = html! {
+        (properties([("Current value", shown(current)), ("New value", shown(&changed))]))
+        form.row method="post" action=(visit.here()) {
+            @if visit.flag("reset") { (hidden("reset", "true")) } @else { (hidden("value", new)) }
+            button.primary.danger name="confirm" value="true" { "Shorten retention" }
+            a.button href=(settings) { "Cancel" }
+        }
+    };
+    action_page(visit, topic, &current.name)
+        .below("Settings", settings)
+        .body(html! { (effect) (card("Confirm change", form)) })
 }
 
 /// The value that the topic itself has, as it was written.

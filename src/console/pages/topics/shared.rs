@@ -9,7 +9,7 @@ use crate::kit::{ConsolePage, MenuEntry, PageFailure, Visit};
 use ottla_admin::SilentNode;
 use ottla_base::phrases::byte_size;
 use ottla_client::{ClientError, ReplicationHealth, TopicDescription};
-use ottla_security::acl::{Operation, ResourceType};
+use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// How long a page waits for this node to learn of a change, and how often it looks.
 const SEEN_TIMEOUT: Duration = Duration::from_secs(2);
@@ -17,8 +17,17 @@ const SEEN_PAUSE: Duration = Duration::from_millis(20);
 
 /// The title and the tabs of a topic's pages; `current` is the last segment of the tab's path.
 pub(in crate::pages) fn topic_page(visit: &Visit, topic: &str, current: &str) -> ConsolePage {
-    let tabs = [("Partitions", ""), ("Messages", "records"), ("Settings", "settings"), ("Activity", "activity")];
-    tabs.into_iter().fold(ConsolePage::new(MenuEntry::TOPICS, topic), |page, (tab, path)| {
+    let may_list_acls = visit.caller.may_see(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME);
+    let tabs = [
+        ("Records", "records", may(visit, Operation::Read, topic)),
+        ("Partitions", "", true),
+        ("Consumers", "consumers", true),
+        ("Activity", "activity", true),
+        ("Settings", "settings", true),
+        ("ACLs", "acls", may_list_acls),
+    ];
+    let offered = tabs.into_iter().filter(|(_, path, is_offered)| *is_offered || *path == current);
+    offered.fold(ConsolePage::new(MenuEntry::TOPICS, topic), |page, (tab, path, _)| {
         let link = if path.is_empty() { visit.topic_link(topic) } else { visit.link(&["topics", topic, path]) };
         page.tab(tab, link, path == current)
     })
