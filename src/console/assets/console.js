@@ -131,6 +131,8 @@ async function toggleRecord(row) {
     const parts = all(response.ok ? "#body, .heading" : "[role=alert]", page).reverse();
     if (parts.length === 0) throw new Error(response.statusText);
     for (const title of all(".way, h1", page)) title.remove();
+    // The page's links are relative to its own URL.
+    for (const link of all("a[href]", page)) link.href = new URL(link.getAttribute("href"), url);
     for (const named of all("[id]", page)) named.removeAttribute("id");
     content.replaceChildren(...parts);
   } catch {
