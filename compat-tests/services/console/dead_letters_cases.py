@@ -1,5 +1,6 @@
 """Dead letters: their topics, their causes, the original of one, and the redrive."""
 
+import re
 from pathlib import Path
 from typing import Any
 
@@ -50,6 +51,7 @@ def test_dead_letters() -> None:
         write("invoices-dlq", [_letter("invoices", 4, "No customer 9")], sender)
         tab.press("Send 3 records")
         tab.shows("3 of 3 records sent")
+        assert not re.search("dry run|would be sent", tab.page.get_by_role("main").inner_text())
         tab.press("Back to dead-letter topic")
         tab.shows("3 records pending", "3 already redriven")
     sent = [(it.key(), it.headers()) for it in read("invoices")[5:]]

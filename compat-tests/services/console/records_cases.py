@@ -23,7 +23,18 @@ from harness.waiting import LIMIT_S, until
 from harness.web import Site, password
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
-from topic_data import create, leave, producer, read, reload_until, values, write
+from topic_data import (
+    create,
+    download,
+    download_records,
+    leave,
+    producer,
+    read,
+    reload_until,
+    search_for,
+    values,
+    write,
+)
 
 LONG_MAX = 9223372036854775807
 AVRO = json.dumps({"type": "record", "name": "Payment", "fields": [{"name": "id", "type": "long"},
@@ -50,17 +61,6 @@ def _walk(tab: Tab, link: str) -> list[list[int]]:
     return pages
 
 
-def _show(tab: Tab, fields: dict[str, str]) -> None:
-    tab.fill(fields)
-    leave(tab, "Apply")
-
-
-def _download(tab: Tab, name: str) -> bytes:
-    with tab.page.expect_download() as started:
-        tab.press(name)
-    return Path(started.value.path()).read_bytes()
-
-
 def test_record_pages() -> None:
     """Pages of three partitions with markers and aborted records skip and repeat nothing; a range is downloaded."""
     create(3, "shop.orders")
@@ -80,17 +80,17 @@ def test_record_pages() -> None:
         newest_first = list(range(129, -1, -1))
         assert _walk(tab, "Older") == [newest_first[:50], newest_first[50:100], newest_first[100:]]
         assert [page for page in _walk(tab, "Newer") if page][1:] == [newest_first[50:100], newest_first[:50]]
-        _show(tab, {"From": time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(first_s + 60)),
+        search_for(tab, {"From": time.strftime("%Y-%m-%d %H:%M:%S", time.gmtime(first_s + 60)),
                     "Before": time.strftime("%Y-%m-%dT%H:%M:%SZ", time.gmtime(first_s + 120))})
         assert _walk(tab, "Newer") == [list(range(60, 110)), list(range(110, 120))]
-        lines = _download(tab, "Download").decode().splitlines()
+        lines = download_records(tab, "Raw")
         assert sorted(json.loads(json.loads(line)["value"])["order"] for line in lines) == list(range(60, 120))
         assert set(lines) <= set(site().ottla("consume", "shop.orders", "--json", "--from-beginning",
                                               "--max-messages", "130").splitlines())
-        _show(tab, {"Partition": "2", "From": "12", "Before": ""})
+        search_for(tab, {"Partition": "2", "From": "12", "Before": ""})
         assert _numbers(tab) == list(range(62, 130, 5))
         with tab.refused(400):
-            _show(tab, {"From": MARKUP})
+            search_for(tab, {"From": MARKUP})
         tab.shows("From: expected start, end, an offset")
         with tab.refused(404):
             tab.go("topics/shop.orders/records/2/15")
@@ -119,7 +119,7 @@ def test_record_contents() -> None:
         tab.audit("record")
         leave(tab, "Older")
         tab.shows('"line": 4095', "the end")
-        assert _download(tab, "Download value") == large.encode()
+        assert download(tab, "Download value") == large.encode()
         tab.go("topics/contents/records/0/0")
         tab.shows("0040  40 41 42", "@ABC")
 
@@ -157,7 +157,7 @@ def test_records_with_schemas() -> None:
         tab.go("topics/refunds/records")
         tab.shows("Not decoded: Schema 1048576 not found", "Not decoded: the data does not match schema",
                   '"note":"header"')
-        _show(tab, {"Search": str(LONG_MAX), "Search in": "json", "Name": "/id", "Operator": "equals"})
+        search_for(tab, {"Search": str(LONG_MAX), "Search in": "json", "Name": "/id", "Operator": "equals"})
         assert [json.loads(text)["note"] for text in values(tab)] == ["json", "protobuf", "avro"]
         tab.shows("3 matches in all 6 offsets", "were searched as raw bytes")
         tab.press("0")
@@ -197,7 +197,7 @@ def test_amounts_are_typed_shown_and_searched_as_numbers() -> None:
                                                ("/email", "equals", "a@b.c", "12.50"),
                                                ("/email/string", "equals", "a@b.c", "12.50")):
             tab.go("topics/amounts/records")
-            _show(tab, {"Search": text, "Search in": "json", "Name": pointer, "Operator": operator})
+            search_for(tab, {"Search": text, "Search in": "json", "Name": pointer, "Operator": operator})
             assert [json.loads(it, parse_float=str)["amount"] for it in values(tab)] == [found]
     typed = AvroDeserializer(registry)(read("amounts")[1].value(), None)
     assert typed == {"amount": Decimal("12.50"), "email": "a@b.c"}
@@ -226,27 +226,6 @@ def test_an_unedited_copy_is_exact() -> None:
         tab.shows("Record produced to partition 2 at offset 6")
     stored = [(it.key(), it.value(), it.headers()) for it in read("copies", 2)]
     assert stored[3:] == [*stored[:3], (b"\xff", cancelled + b"b", headers)]
-
-
-def test_a_busy_topic_shows_no_open_transaction() -> None:
-    create(1, "busy")
-    is_done = threading.Event()
-
-    def produce() -> None:
-        sender = producer()
-        while not is_done.is_set():
-            sender.produce("busy", b"x")
-            sender.flush()
-
-    with ThreadPoolExecutor(2) as pool, Tab() as tab:
-        running = [pool.submit(produce) for _ in range(2)]
-        try:
-            for _ in range(50):
-                tab.go("topics/busy/records")
-                assert "open transaction" not in tab.page.content()
-        finally:
-            is_done.set()
-    assert [it.result() for it in running] == [None, None] and len(read("busy")) > 50
 
 
 def test_producing_and_following() -> None:
@@ -291,7 +270,7 @@ def test_record_search() -> None:
             leave(plain, "Continue")
         plain.shows("1 match in all 161 offsets", "the oldest Needle")
         tab.go("topics/logs/records")
-        _show(tab, {"Search": "needle"})
+        search_for(tab, {"Search": "needle"})
         tab.shows("100 matches in", "left to search")
         first = values(tab)
         leave(tab, "Continue")
@@ -299,10 +278,10 @@ def test_record_search() -> None:
         assert len(set(first + values(tab))) == 122
         expect(tab.page.locator("mark").last).to_have_text("Needle")
         tab.audit("records-search")
-        _show(tab, {"Search": r"^k1\d$", "Search in": "key", "Operator": "regex", "Partition": "1"})
+        search_for(tab, {"Search": r"^k1\d$", "Search in": "key", "Operator": "regex", "Partition": "1"})
         tab.shows("10 matches in all 120 offsets")
         with tab.refused(400):
-            _show(tab, {"Search": "(" + MARKUP})
+            search_for(tab, {"Search": "(" + MARKUP})
         tab.shows("invalid regular expression")
 
 

@@ -1,6 +1,7 @@
 """Topics with records, for the cases of records, dead letters and schemas."""
 
 from collections.abc import Iterable
+from pathlib import Path
 from typing import Any
 
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -50,6 +51,25 @@ def leave(tab: Tab, name: str) -> None:
     """Presses a link or a button, and waits for the page that it leads to."""
     with tab.page.expect_navigation():
         tab.press(name)
+
+
+def search_for(tab: Tab, fields: dict[str, str]) -> None:
+    """Applies these fields of the form above a list of records."""
+    tab.fill(fields)
+    leave(tab, "Apply")
+
+
+def download(tab: Tab, name: str) -> bytes:
+    """The file that a link leads to."""
+    with tab.page.expect_download() as started:
+        tab.press(name)
+    return Path(started.value.path()).read_bytes()
+
+
+def download_records(tab: Tab, kind: str) -> list[str]:
+    """The lines of an entry in the Download menu."""
+    tab.page.locator("summary", has_text="Download").press("Enter")
+    return download(tab, kind).decode().splitlines()
 
 
 def reload_until(tab: Tab, path: str, text: str) -> None:

@@ -12,6 +12,7 @@ from harness.waiting import LIMIT_S, until
 from harness.web import USERS, Site, password
 from playwright.sync_api import expect
 from stage import MARKUP, Tab, site
+from topic_data import leave
 
 
 def _fill(topic: str, records: int, partition: int = 0) -> None:
@@ -70,6 +71,8 @@ def test_topic_creation() -> None:
         tab.shows("Updated retention.ms", "9007199254740993")
         tab.press("Edit retention.ms")
         tab.press("Remove override")
+        tab.shows("This change shortens retention", "7 d (604800000)")
+        tab.press("Shorten retention")
         tab.shows("Reset retention.ms", "overrides 1 setting.", "604800000")
 
 
@@ -96,11 +99,15 @@ def test_topic_deletion() -> None:
         tab.shows("__consumer_offsets")
         tab.audit("topics")
         tab.go("topics?q=receipts")
-        tab.press("receipts")
+        leave(tab, "receipts")
+        tab.shows("record 9")
+        leave(tab, "Partitions")
         expect(tab.row("Healthy").get_by_role("cell").nth(6)).to_have_text("10")
         tab.audit("topic")
-        tab.press("Activity")
+        tab.press("Consumers")
         tab.shows(group)
+        tab.audit("topic-consumers")
+        leave(tab, "Activity")
         tab.audit("topic-activity")
         tab.press("Partitions")
         tab.press("Delete records")
@@ -186,9 +193,11 @@ def test_topic_without_a_node(work: Path) -> None:
         reassign(nodes.node(1), "lonely", {2: [1, 3]})
         tab.go("topics")
         tab.shows("2 topics with 4 partitions: 1 offline, 1 under-replicated")
+        expect(_cells(tab, "lost").nth(5)).to_have_text("–")
+        expect(_cells(tab, "lonely").nth(5)).to_have_text("0")
         tab.audit("topics-troubled")
-        tab.press("lonely")
+        tab.go("topics/lonely")
         tab.shows("3 under-replicated", "adding 3; removing 2")
         tab.audit("topic-under-replicated")
         tab.go("topics/lost")
-        tab.shows("1 offline (no leader")
+        tab.shows("1 offline (no leader", "unknown while a partition is unavailable")
