@@ -17,7 +17,7 @@ use ottla_client::{ReplicationHealth, TopicDescription};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 const COUNT_NOTE: &str = "Record counts are end offsets minus start offsets. Compacted topics and topics with \
-    transactions hold fewer records than that. A dash means that a value is unknown.";
+    transactions can hold fewer records than that. A dash means that the count is unknown.";
 
 struct TopicListRow<'a> {
     topic: &'a TopicDescription,
