@@ -146,7 +146,7 @@ impl DrainArgs {
     fn tell_of_dry_run(&self, leavers: &Leavers, obstacles: &[Obstacle]) -> Result<(), String> {
         if !obstacles.is_empty() {
             return Err(format!(
-                "The drain would be stuck if you started it now. Nothing was changed.{}",
+                "The drain cannot complete in the cluster's current state. Nothing was changed.{}",
                 reasons(obstacles)
             ));
         }

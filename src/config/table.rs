@@ -532,8 +532,8 @@ settings! {
         "cordoned.log.dirs" cordoned_log_dirs: Vec<String> = "", Distinct, PerBroker, Yes,
             "The data directories in which no new replicas are placed.";
         "log.segment.bytes" log_segment_bytes: i32 = "1073741824", AtLeast(1048576), ClusterWide,
-            Partly("this setting limits the size of a record batch and how much new data can wait for compaction or \
-                    for upload to tiered storage. Ottla has no segment files"),
+            Partly("there are no segment files. Instead, this setting limits both the size of a record batch and the \
+                    amount of new data that waits to be compacted or uploaded to tiered storage"),
             "The maximum size of a log segment.";
         "log.roll.ms" log_roll_ms: Option<i64> = null, Any, ClusterWide,
             Partly("records written within this period can expire together, like a Kafka segment, although Ottla has \

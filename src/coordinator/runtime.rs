@@ -343,7 +343,7 @@ impl<'a, S: Shard> ServingShard<'a, S> {
             Err(code) if !loses_journal(code) => {
                 tracing::warn!(
                     shard = %self.context.name, ?timer, %code,
-                    "a timer expired, but the coordinator could not write the resulting state change, retrying"
+                    "the coordinator could not write a state change triggered by a timeout; retrying"
                 );
                 self.timers.set(timer, now + TIMER_RETRY_PAUSE);
                 Ok(())

@@ -90,7 +90,7 @@ def test_three_brokers(work: Path) -> None:
         before = read(kafka.bootstrap, "orders", 6)
     sources, settings = [path for node in kafka.nodes for path in log_dirs(node)], settings_of(kafka.node(1))
     run(importing(sources[:1], settings, work / "of-one"), 1, "no in-sync replica")
-    run(importing(sources[:2], settings, work / "of-two"), says="so a follower was used")
+    run(importing(sources[:2], settings, work / "of-two"), says="imported from a follower")
     for node, old in zip(cluster.nodes, kafka.nodes, strict=True):
         node.port, node.controller_port = old.port, old.controller_port
     first = cluster.node(1)
@@ -153,7 +153,7 @@ def test_separate_controllers(work: Path) -> None:
     edit(settings_of(broker), {"process.roles": "broker,controller",
                                "listeners": f"PLAINTEXT://{broker.bootstrap},CONTROLLER://{own}"})
     run(importing(sources[:1], settings_of(broker), work / "of-broker"),
-        says="most controllers were not specified (node 2)")
+        says="controllers (missing node IDs: 2)")
     assert "not specified" not in run(importing(sources, settings_of(broker), first.data))
     words = {"ID": [identity(first.data, "cluster.id")], "server.properties": [str(settings_of(controller))]}
     run([*printed("storage", words), "--no-initial-controllers"])
@@ -169,7 +169,7 @@ def test_separate_controllers(work: Path) -> None:
         first.stop()
     last = KafkaCluster(work / "back", NEWEST)
     settings = quorum_settings(last.node(1), work, is_static=True)
-    run(exporting([first.data], settings, work / "stale"), says="most controllers were not specified (node 2)")
+    run(exporting([first.data], settings, work / "stale"), says="controllers (missing node IDs: 2)")
     run(exporting([first.data, second.data], settings, log_dirs(last.node(1))[0]), says="2 topics")
     with last:
         assert [(index, key, value) for index, _, key, value in read(last.bootstrap, "orders", 1)] == 2 * records

@@ -51,7 +51,7 @@ def test_drain_refusals(work: Path) -> None:
             "drain 1 7": "Broker 7 is not in this cluster, which has broker 1",
             "drain 1 --cancel": "Broker 1 is not draining",
             "drain 1 --remove": "Removing node 1 would leave the quorum without voters",
-            "drain 1 --dry-run": "The drain would be stuck",
+            "drain 1 --dry-run": "The drain cannot complete",
             "balance --cancel": "No balancing run is in progress",
             "balance --replication-factor 2": "the cluster has only 1 broker",
         }

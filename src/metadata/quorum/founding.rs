@@ -270,7 +270,7 @@ impl RaftNode {
                     Ok(_) => tracing::warn!(controller = %node, "unexpected response from controller, retrying"),
                     Err(why) if !has_said => {
                         tracing::info!(controller = %node, why, "metadata directory was formatted automatically: \
-                            waiting for all controllers to confirm that this node has not lost an earlier one");
+                            waiting for all controllers to confirm that this node is new and has not lost metadata");
                     }
                     Err(_) => {}
                 }

@@ -35,9 +35,9 @@ pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) 
     let absent: Vec<_> = newest.voters.iter().filter(|id| copies.iter().all(|copy| copy.node != **id)).collect();
     if 2 * absent.len() > newest.voters.len() {
         notes.push(format!(
-            "the imported metadata may be out of date, because the directories of most controllers were not specified \
-             (node {}). The metadata comes from node {}, and lacks any topics, settings and records added after that \
-             controller stopped",
+            "the imported metadata may be out of date, because no log directory was specified for a majority of the \
+             controllers (missing node IDs: {}). The metadata comes from controller {}, and lacks any topics, settings \
+             and records added after it stopped",
             listed(&absent),
             newest.node
         ));
@@ -90,8 +90,8 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     if !without_leader.is_empty() {
         notes.push(format!(
-            "for some partitions, the log directory with the leader replica was not specified, so a follower was used. \
-             These partitions may be missing the latest records produced with acks=1: {}",
+            "some partitions were imported from a follower, because the leader's log directory was not specified. They \
+             may be missing the latest records produced with acks=1. Affected partitions: {}",
             listed(&without_leader)
         ));
     }

@@ -228,7 +228,7 @@ fn of_replicas_that_diverge_the_one_is_taken_that_kafka_would_keep() {
     let all = [shared, new[0].clone(), new[1].clone()];
     cluster.segment(3, 0, &all);
     cluster.check(&[1, 2, 3], &all);
-    assert!(cluster.check(&[1, 3], &all).contains("may be missing the latest records produced with acks=1: orders-0"));
+    assert!(cluster.check(&[1, 3], &all).contains("produced with acks=1. Affected partitions: orders-0"));
     cluster.stop_cleanly(2);
     cluster.check(&[1, 2, 3], &all[..2]);
 }
@@ -303,7 +303,7 @@ fn metadata_that_may_be_old_or_is_torn_is_reported() {
     fs::write(metadata.join("quorum-state"), r#"{"currentVoters":[{"voterId":1},{"voterId":2},{"voterId":3}]}"#)
         .unwrap();
     cluster.segment(1, 0, &log);
-    assert!(cluster.check(&[1, 2], &log).contains("most controllers were not specified (node 2, 3)"));
+    assert!(cluster.check(&[1, 2], &log).contains("controllers (missing node IDs: 2, 3)"));
     let whole = Bytes::from(fs::read(metadata.join("00000000000000000000.log")).unwrap());
     cluster.write(2, METADATA_LOG, (0, ".log"), &[whole.clone(), whole.slice(..9)]);
     let torn = cluster.dir(2).join(METADATA_LOG);

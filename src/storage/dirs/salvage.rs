@@ -77,7 +77,7 @@ fn is_salvageable(why: &str) -> bool {
 /// Completes a rebuild that is pending, opens the directory, and reads its state rows once.
 fn open_checked(env: &Env, locked: &LockedDir, options: &DirOptions) -> Result<DataDir, String> {
     let failed =
-        |why: &dyn std::fmt::Display| format!("log.dirs: cannot open the records in {}: {why}", locked.path.display());
+        |why: &dyn std::fmt::Display| format!("log.dirs: cannot open the log data in {}: {why}", locked.path.display());
     let loss = install_index(&locked.path).map_err(|error| failed(&error))?;
     let directory = DataDir::open_unchecked(env, locked, options)?;
     let checked =

@@ -118,7 +118,7 @@ impl TrustedOrigins {
 fn forgery(plan: &RedrivePlan, why: &str, topic: &str, usage: OriginUse) -> OriginObjection {
     let place = if plan.is_from_console { "in the Source topic field:" } else { "with --from" };
     let why = format!(
-        "the dead-letter headers cannot be trusted: {why}. If you trust these records, confirm their original topic \
+        "cannot verify the dead-letter headers: {why}. If you trust these records, specify their original topic \
          {place} {topic}"
     );
     OriginObjection { why, allows_copies: usage == OriginUse::Destination, is_of_a_writer: true }

@@ -79,8 +79,8 @@ async fn oversized(visit: &Visit, topic: &TopicDescription, limit: u64) -> Strin
     let loads = visit.client().partition_loads(&topic.name).await.unwrap_or_default();
     let excess: Vec<_> = loads.partitions.values().filter(|it| it.bytes > limit).map(|it| it.bytes - limit).collect();
     format!(
-        "The oldest records of a partition larger than {} will be deleted. Currently that is {} in {}, not counting \
-         tiered storage.{}",
+        "When a partition exceeds {}, its oldest records are deleted. This would currently delete {} from {}, not \
+         counting tiered storage.{}",
         byte_size(limit),
         byte_size(excess.iter().sum()),
         counted(excess.len(), "partition"),
