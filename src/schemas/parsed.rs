@@ -114,10 +114,12 @@ impl ParsedSchema {
     }
 
     /// Returns the string that `text` stands for if it is typed without quotes and does not fit as JSON. What begins
-    /// like an object or an array is a mistake instead, and so is JSON that does not select a branch of a union.
+    /// like an object or an array is a mistake instead, and so are a quoted string and JSON that does not select a
+    /// branch of a union.
     pub fn unquoted_string(&self, text: &str) -> Option<Json> {
         let is_union = matches!(&self.0, AnySchema::Avro(schema) if schema.is_union());
-        let is_mistake = text.trim_start().starts_with(['{', '[']) || is_union && Json::parse(text).is_ok();
+        let is_mistake = text.trim_start().starts_with(['{', '['])
+            || Json::parse(text).is_ok_and(|value| is_union || value.as_str().is_some());
         (!is_mistake).then(|| Json::String(text.to_owned()))
     }
 

@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// The years 1 to 9999, in seconds since 1970: the times that have a text.
+pub(crate) const TIMESTAMP_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
+
 /// The format of a schema.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default, Debug)]
 pub enum SchemaType {

@@ -4,6 +4,7 @@
 //! Invariants: the text is no deeper than [`Json::DEPTH_MAX`], and its size is bounded by that of the payload, although
 //! nulls and empty records take no bytes. Nothing is allocated for a count or a length that the payload only claims.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 
 use super::logical::AvroLogical;
@@ -186,16 +187,28 @@ impl<'a> AvroDecoder<'a> {
 
     fn string(&mut self) -> Result<(), SchemaError> {
         let length = self.length()?;
-        write_string(&String::from_utf8_lossy(self.take(length)?), self.out);
+        let text = String::from_utf8_lossy(self.take(length)?);
+        // Java replaces invalid bytes. Readable JSON may be written back, and must not change them.
+        if self.logical.is_some() && matches!(text, Cow::Owned(_)) {
+            return Err(SchemaError("a string is not valid UTF-8".into()));
+        }
+        write_string(&text, self.out);
         Ok(())
     }
 
     fn bytes(&mut self, id: AvroId, length: usize) -> Result<(), SchemaError> {
         let bytes = self.take(length)?;
+        let too_long = || SchemaError(format!("a decimal of {length} bytes is too long"));
         match self.logical_of(id) {
             Some(AvroLogical::Decimal { scale, .. }) => {
-                let too_long = || SchemaError(format!("a decimal of {length} bytes is too long"));
                 Decimal::of_bytes(bytes, scale).ok_or_else(too_long)?.write(self.out);
+            }
+            Some(AvroLogical::BigDecimal) => {
+                let after = std::mem::replace(&mut self.rest, bytes);
+                let parts = self.length().and_then(|length| Ok((self.take(length)?, self.long()?)));
+                self.rest = after;
+                let (unscaled, scale) = parts?;
+                Decimal::of_bytes(unscaled, scale).ok_or_else(too_long)?.write(self.out);
             }
             Some(AvroLogical::Uuid) if let Ok(uuid) = uuid::Uuid::from_slice(bytes) => {
                 _ = write!(self.out, "\"{uuid}\"")

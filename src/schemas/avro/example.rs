@@ -19,7 +19,9 @@ impl AvroEncoder<'_> {
         let is_filled = |inner: AvroId| outer.len() < FILLED_DEPTH_MAX && !outer.contains(&inner);
         match (&types[id].kind, logical) {
             (_, Some(AvroLogical::Temporal(temporal))) => self.long(temporal.at(now_s)),
-            (_, Some(AvroLogical::Decimal { .. })) => self.value(id, &Json::Number("0".into()))?,
+            (_, Some(AvroLogical::Decimal { .. } | AvroLogical::BigDecimal)) => {
+                self.value(id, &Json::Number("0".into()))?
+            }
             (_, Some(AvroLogical::Uuid)) => self.value(id, &Json::String(uuid::Uuid::nil().to_string()))?,
             (AvroKind::Null, _) => {}
             (AvroKind::Float, _) => self.out.extend([0; 4]),

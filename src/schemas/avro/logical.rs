@@ -8,16 +8,20 @@ use super::defaults::logical_keys;
 use super::types::AvroNode;
 use crate::decimal::DIGITS_MAX;
 use crate::json::Json;
+use crate::terms::TIMESTAMP_SECONDS;
 
 const DAY_SECONDS: i64 = 86_400;
 const SECOND_NANOS: i64 = 1_000_000_000;
-/// The years 1 to 9999.
-const KNOWN_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 
 /// A logical type that has a readable form.
 #[derive(Clone, Copy)]
 pub(super) enum AvroLogical {
-    Decimal { precision: usize, scale: i64 },
+    Decimal {
+        precision: usize,
+        scale: i64,
+    },
+    /// Each value has its own scale.
+    BigDecimal,
     Uuid,
     Temporal(AvroTemporal),
 }
@@ -49,6 +53,7 @@ impl AvroLogical {
                 let scale = get("scale").and_then(Json::as_i64).unwrap_or(0);
                 (scale <= DIGITS_MAX as i64).then_some(AvroLogical::Decimal { precision, scale })?
             }
+            "big" => AvroLogical::BigDecimal,
             "uuid" => AvroLogical::Uuid,
             "date" => AvroLogical::Temporal(AvroTemporal::Date),
             "time" => AvroLogical::Temporal(AvroTemporal::TimeOfDay(per_second)),
@@ -69,7 +74,7 @@ impl AvroTemporal {
             }
         };
         let mut text =
-            KNOWN_SECONDS.contains(&seconds).then(|| Timestamp { seconds, nanos: nanos as i32 }.to_string())?;
+            TIMESTAMP_SECONDS.contains(&seconds).then(|| Timestamp { seconds, nanos: nanos as i32 }.to_string())?;
         match self {
             AvroTemporal::Date => text.truncate(10),
             AvroTemporal::TimeOfDay(_) => text = text.strip_prefix("1970-01-01T")?.strip_suffix('Z')?.to_owned(),

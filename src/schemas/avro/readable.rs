@@ -45,6 +45,16 @@ impl AvroEncoder<'_> {
                 self.budget.spend(decimal.precision())?;
                 Some(code_points(&bytes))
             }
+            (Some(AvroLogical::BigDecimal), _) => {
+                let (decimal, mut stored) = (Decimal::of_json(value)?, Vec::new());
+                self.budget.spend(decimal.precision())?;
+                let (unscaled, mut inner) =
+                    (decimal.bytes(), AvroEncoder::new(self.types, self.input, &mut stored, self.budget));
+                inner.count(unscaled.len());
+                inner.out.extend(unscaled);
+                inner.long(decimal.scale());
+                Some(code_points(&stored))
+            }
             (Some(AvroLogical::Uuid), _) => {
                 let uuid = value.as_str().and_then(|text| uuid::Uuid::try_parse(text).ok());
                 let uuid = uuid.ok_or_else(|| misfit("a UUID such as \"123e4567-e89b-12d3-a456-426614174000\""))?;
@@ -56,7 +66,15 @@ impl AvroEncoder<'_> {
                         .map(Json::String),
                 }
             }
-            (Some(AvroLogical::Temporal(_)), Json::Number(_)) => None,
+            // `9007199254740993.0` must not pass through a double.
+            (_, Json::Number(_)) if matches!(kind, AvroKind::Int | AvroKind::Long) => match value.as_i64() {
+                Some(_) => None,
+                None => {
+                    let (whole, mut text) = (Decimal::of_json(value)?.with_scale(0), String::new());
+                    whole.filter(|whole| whole.precision() <= 19).ok_or_else(|| misfit("an integer"))?.write(&mut text);
+                    Some(Json::Number(text.parse::<i64>().map_err(|_| misfit("a 64-bit integer"))?.to_string()))
+                }
+            },
             (Some(AvroLogical::Temporal(temporal)), _) => {
                 let number = value.as_str().and_then(|text| temporal.number(text));
                 Some(Json::Number(number.ok_or_else(|| misfit(&temporal.expected()))?.to_string()))
@@ -238,7 +256,7 @@ impl JsonShape {
     /// True if a type may accept a value of this shape.
     pub fn fits(self, kind: &AvroKind, logical: Option<AvroLogical>) -> bool {
         match (kind, logical) {
-            (_, Some(AvroLogical::Decimal { .. } | AvroLogical::Temporal(_))) => {
+            (_, Some(AvroLogical::Decimal { .. } | AvroLogical::BigDecimal | AvroLogical::Temporal(_))) => {
                 matches!(self, JsonShape::Number | JsonShape::String)
             }
             (AvroKind::Null, _) => self == JsonShape::Null,

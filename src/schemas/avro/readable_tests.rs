@@ -27,7 +27,9 @@ fn decode(codec: &RecordCodec, payload: &[u8]) -> String {
 #[test]
 fn values_have_their_bytes_and_one_printed_form() {
     let fixed = "{'type':'fixed','name':'F','size':3,'logicalType':'decimal','precision':6,'scale':2}";
-    let rows: [(&str, &str, &[u8], &str); 9] = [
+    let rows: [(&str, &str, &[u8], &str); 11] = [
+        ("{'type':'bytes','logicalType':'big-decimal'}", "'12.50'", b"\x04\x04\xe2\x04", "12.50"),
+        ("'long'", "9007199254740993.0", b"\x82\x80\x80\x80\x80\x80\x80\x20", "9007199254740993"),
         (fixed, "-1.28", b"\xff\xff\x80", "-1.28"),
         (fixed, "'1.28e2'", b"\x00\x32\x00", "128.00"),
         (fixed, "-0.0100", b"\xff\xff\xff", "-0.01"),
@@ -43,6 +45,16 @@ fn values_have_their_bytes_and_one_printed_form() {
         assert_eq!((encode(&codec, typed).as_deref(), &*decode(&codec, bytes)), (Ok(bytes), printed), "{typed}");
         assert_eq!(encode(&codec, printed).as_deref(), Ok(bytes), "{printed}");
     }
+}
+
+#[test]
+fn nothing_is_rounded_or_replaced() {
+    assert!(encode(&codec("'long'"), "4503599627370496.5").is_err());
+    let (mut out, budget) = (String::new(), &mut WorkBudget::default());
+    assert!(codec("'string'").decode_as(JsonStyle::Readable, b"\x02\xe9", &[], &mut out, budget).is_err());
+    let fixed = r#"{"type":"fixed","name":"F","size":4}"#;
+    let fixed = ParsedSchema::parse(SchemaType::Avro, fixed, &[], Strictness::New, budget).unwrap();
+    assert!(fixed.unquoted_string("\"ab\"").is_none() && fixed.unquoted_string("abcd").is_some());
 }
 
 #[test]

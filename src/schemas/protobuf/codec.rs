@@ -9,8 +9,6 @@ use super::tree::{FIELD_NUMBER_MAX, ProtoLabel};
 use crate::budget::WorkBudget;
 use crate::terms::SchemaError;
 
-/// The seconds of a `Timestamp`: the years 1 to 9999.
-pub(super) const TIMESTAMP_SECONDS: std::ops::RangeInclusive<i64> = -62_135_596_800..=253_402_300_799;
 /// The seconds of a `Duration`: 10,000 years.
 pub(super) const DURATION_SECONDS: std::ops::RangeInclusive<i64> = -315_576_000_000..=315_576_000_000;
 /// In readable JSON, this message is a number.

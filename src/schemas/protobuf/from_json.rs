@@ -7,9 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::{STANDARD_NO_PAD, URL_SAFE_NO_PAD};
 use prost_types::{Duration, Timestamp};
 
-use super::codec::{
-    CONFLUENT_DECIMAL, DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts, TIMESTAMP_SECONDS,
-};
+use super::codec::{CONFLUENT_DECIMAL, DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts};
 use super::layout::{FieldLayout, ProtoHeld};
 use super::names::unknown_type;
 use super::scalar::ProtoScalar;
@@ -18,7 +16,7 @@ use super::wire::{WireKind, WireWriter};
 use crate::budget::WorkBudget;
 use crate::decimal::Decimal;
 use crate::json::Json;
-use crate::terms::{JsonStyle, SchemaError};
+use crate::terms::{JsonStyle, SchemaError, TIMESTAMP_SECONDS};
 
 struct ProtoEncoder<'a> {
     layouts: &'a RecordLayouts,

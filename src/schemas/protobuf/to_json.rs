@@ -9,9 +9,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use prost_types::{Duration, Timestamp};
 
-use super::codec::{
-    CONFLUENT_DECIMAL, DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts, TIMESTAMP_SECONDS,
-};
+use super::codec::{CONFLUENT_DECIMAL, DURATION_SECONDS, MessageForm, MessageLayout, NULL_VALUE, RecordLayouts};
 use super::layout::{FieldLayout, ProtoHeld};
 use super::names::unknown_type;
 use super::scalar::ProtoScalar;
@@ -20,7 +18,7 @@ use super::wire::{WireField, WireMessage, unpacked, utf8};
 use crate::budget::WorkBudget;
 use crate::decimal::Decimal;
 use crate::json::write_string;
-use crate::terms::{JsonStyle, SchemaError};
+use crate::terms::{JsonStyle, SchemaError, TIMESTAMP_SECONDS};
 
 struct ProtoDecoder<'a> {
     layouts: &'a RecordLayouts,
