@@ -9,6 +9,8 @@ use crate::Inquiry;
 
 /// The span in which [`GroupOverview::recent_rebalances`] are counted.
 pub const RECENT_REBALANCES_MS: i64 = 3_600_000;
+/// The time between two samples of a group's lag.
+pub const LAG_HISTORY_STEP_MS: i64 = 30_000;
 
 /// Asks a broker for the groups that it coordinates.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -43,6 +45,18 @@ impl Inquiry for InspectGroup {
     type Answer = Option<GroupFacts>;
 }
 
+/// Requests the lag of a group over the last hour from its coordinator.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct LagHistoryInquiry {
+    pub group: String,
+}
+
+impl Inquiry for LagHistoryInquiry {
+    const NAME: &'static str = "lag-history";
+    /// Times in milliseconds since 1970, each with the lag in offsets; oldest first. Unknown lags are left out.
+    type Answer = Vec<(i64, i64)>;
+}
+
 /// A group as a row of a list.
 #[derive(Clone, PartialEq, Debug, Serialize, Deserialize)]
 pub struct GroupOverview {
@@ -57,7 +71,8 @@ pub struct GroupOverview {
     /// The first 20, by name, of the topics that it subscribes to or has offsets of.
     pub topics: Vec<String>,
     pub topic_count: usize,
-    /// Over all partitions that it has offsets of.
+    /// Over all partitions that it has offsets of. If its topics also have partitions with records but without a
+    /// committed offset, this is a lower bound: a lag of 0 is then unknown, and so is every favourable trend.
     pub lag: GroupLag,
     /// Rebalances that began in the last hour; at most 20 are kept.
     pub recent_rebalances: usize,

@@ -194,12 +194,13 @@ metrics! {
         "A group's committed offsets, summed over a topic's partitions. Its rate of increase is the consumption rate. \
          Reported by the group coordinator.";
     GROUP_LAG_SUM Gauge "kafka_consumergroup_lag_sum" ["consumergroup" "topic"]
-        "Sum of a group's lag over the partitions of a topic. Reported by the group coordinator.";
+        "Sum of a group's lag over the partitions of a topic that have a committed offset. Reported by the group \
+         coordinator.";
     GROUP_MEMBERS Gauge "kafka_consumergroup_members" ["consumergroup"]
         "Members of a group. Reported by the group coordinator.";
     GROUP_LAG_SECONDS Gauge "ottla_consumergroup_lag_seconds" ["consumergroup" "topic"]
         "Age of a group's oldest unread record, based on the record's timestamp. The age is 0 if only transaction \
-         markers are unread.";
+         markers are unread. Absent instead of 0 if a partition has records but no committed offset.";
     SHARE_UNDER_WAY Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" ["group" "topic" "partition"]
         "Number of offsets between a share group's start offset and the last record delivered to it. Reported by the \
          partition leader.";

@@ -10,6 +10,7 @@ use super::console_port::ConsolePort;
 use ottla_api::{Services, in_process_client};
 use ottla_base::env::spawn_vital;
 use ottla_broker::deadlines::millis;
+use ottla_broker::facts::groups::keep_lag_history;
 use ottla_broker::principal::Principal;
 use ottla_config::{HttpAddress, PublicUrl, later_settings};
 use ottla_metrics as table;
@@ -56,7 +57,7 @@ impl WebServices {
         Ok(Arc::new(WebServices { registry, registry_listener, proxy, console }))
     }
 
-    pub(super) fn open(&self, services: &Services) {
+    pub(super) fn open(&self, services: &Arc<Services>) {
         if let Some(listener) = &self.registry_listener {
             self.registry.start();
             spawn_vital(
@@ -68,7 +69,11 @@ impl WebServices {
         if let Some((listener, proxy)) = &self.proxy {
             spawn_vital(&services.env, "REST proxy listener", Arc::clone(listener).serve(proxy.clone()));
         }
-        self.console.iter().for_each(|console| console.open(&services.env));
+        if let Some(console) = &self.console {
+            console.open(&services.env);
+            let sampled = Arc::clone(services);
+            services.env.spawn(async move { keep_lag_history(&sampled.group_lags).await });
+        }
     }
 
     /// The consumers of the proxy leave their groups.

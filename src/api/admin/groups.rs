@@ -2,11 +2,16 @@
 //!
 //! A group needs Describe; in a list, Describe on the cluster does as well, as for ListGroups. Topics need Describe.
 
+use std::sync::Arc;
+
 use crate::context::Context;
 use ottla_admin::group_pages::{GroupPage, GroupPageInquiry};
-use ottla_admin::groups::{CoordinatedGroups, FindUnread, GroupFacts, InspectGroup, ListGroupOverviews, UnreadRecords};
+use ottla_admin::groups::{
+    CoordinatedGroups, FindUnread, GroupFacts, InspectGroup, LagHistoryInquiry, ListGroupOverviews, UnreadRecords,
+};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
+use ottla_broker::facts::groups::{keep_lag_history, lag_history};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 /// For clients that predate pages.
@@ -34,6 +39,16 @@ pub(super) async fn inspect(ctx: &Context, question: InspectGroup) -> Result<Opt
     ctx.require(Operation::Describe, ResourceType::Group, &question.group)?;
     let topics = |topic: &str| may(ResourceType::Topic, topic);
     Ok(ctx.services.group_lags.inspect(&question.group, &topics).await?)
+}
+
+/// A coordinator without a console of its own starts sampling at the first request.
+pub(super) async fn history(ctx: &Context, question: LagHistoryInquiry) -> Result<Vec<(i64, i64)>, ApiError> {
+    ctx.require(Operation::Describe, ResourceType::Group, &question.group)?;
+    let services = Arc::clone(&ctx.services);
+    ctx.services.env.spawn(async move { keep_lag_history(&services.group_lags).await });
+    let access = ctx.access();
+    let topics = |topic: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, ResourceType::Topic, topic));
+    Ok(lag_history(&ctx.services.group_lags, &question.group, &topics))
 }
 
 /// Only brokers ask this.

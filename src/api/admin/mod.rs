@@ -32,7 +32,7 @@ use ottla_admin::clients::ClientsInquiry;
 use ottla_admin::damage::SkipDamaged;
 use ottla_admin::framing::{ANSWER_BYTES_MAX, AnswerHead, INQUIRY_API, QUESTION_BYTES_MAX, split_question};
 use ottla_admin::group_pages::GroupPageInquiry;
-use ottla_admin::groups::{FindUnread, InspectGroup, ListGroupOverviews};
+use ottla_admin::groups::{FindUnread, InspectGroup, LagHistoryInquiry, ListGroupOverviews};
 use ottla_admin::jobs::{JobPageInquiry, JobsInquiry, KeysInquiry, LedEndsInquiry, StartJob};
 use ottla_admin::loads::{PartitionLoadsInquiry, TopicLoadsInquiry};
 use ottla_admin::mirrors::{MembershipInquiry, MirrorCommand, MirrorsInquiry};
@@ -60,6 +60,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         ListGroupOverviews::NAME => run(ctx, json, groups::list).await,
         GroupPageInquiry::NAME => run(ctx, json, groups::page).await,
         InspectGroup::NAME => run(ctx, json, groups::inspect).await,
+        LagHistoryInquiry::NAME => run(ctx, json, groups::history).await,
         FindUnread::NAME => Box::pin(run(ctx, json, groups::unread)).await,
         RolesInquiry::NAME => run(ctx, json, roles::answer).await,
         ClientsInquiry::NAME => run(ctx, json, clients::answer).await,

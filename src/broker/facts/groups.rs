@@ -1,33 +1,37 @@
 //! The lag and the rebalances of the groups that this broker coordinates.
 //!
-//! Invariants: all work is done for a question; nothing runs in the background. The leaders of the partitions are
-//! asked once for each batch of groups. One that does not answer in time leaves the lag in its partitions unknown.
+//! Invariants: only [`keep_lag_history`] runs in the background; all other work is done for a request. The leaders of
+//! the partitions are queried once for each batch of groups. One that does not respond in time leaves the lag in its
+//! partitions unknown.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use futures_util::future::join_all;
 use parking_lot::Mutex;
 
 use super::lag::PacedLag;
+use super::lag_history::{LagHistory, TopicLags};
 use super::rebalances::explained;
 use super::unread::UnreadLookups;
 use crate::handles::BrokerHandles;
 use crate::share::ShareOffsets;
 use ottla_admin::group_pages::{GroupPage, GroupPageInquiry};
 use ottla_admin::groups::{
-    CoordinatedGroups, FindUnread, GroupFacts, GroupOverview, GroupPartitionLag, RECENT_REBALANCES_MS, UnreadRecords,
+    CoordinatedGroups, FindUnread, GroupFacts, GroupLag, GroupOverview, GroupPartitionLag, LAG_HISTORY_STEP_MS,
+    RECENT_REBALANCES_MS, UnreadRecords,
 };
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics::CONSUMER_OFFSETS;
-use ottla_base::ids::{BrokerId, PartitionIndex, TopicIdPartition, TopicName, WallMillis};
+use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition, TopicName, WallMillis};
 use ottla_client::{Destination, KafkaClient, RetryPolicy};
 use ottla_coordinator::GroupCoordinator;
 use ottla_coordinator::group::{GroupId, GroupStanding, OffsetPace, PacedOffset, ReadGroupStandings};
-use ottla_metadata::Metadata;
+use ottla_metadata::{ClusterImage, Metadata};
 
 /// For each of the three steps of a question: the shards, the share coordinators, the leaders.
 const STEP_TIMEOUT: Duration = Duration::from_millis(900);
@@ -55,12 +59,16 @@ pub struct GroupLags {
     pub unread: UnreadLookups,
     /// The start offsets of share groups as questions saw them, by a hash of the group's id.
     share_paces: Mutex<BTreeMap<(u64, TopicIdPartition), OffsetPace>>,
+    history: Mutex<LagHistory>,
+    is_keeping_history: AtomicBool,
 }
 
 /// A group with what is known of each partition that it has an offset of.
 struct MeasuredGroup {
     standing: GroupStanding,
     partitions: Vec<MeasuredPartition>,
+    /// The topics with a partition that may have records, but has no committed offset.
+    uncommitted: BTreeSet<TopicName>,
 }
 
 struct MeasuredPartition {
@@ -94,6 +102,8 @@ impl GroupLags {
             client: handles.client("ottla-lag").with_retries(RetryPolicy::NEVER),
             unread: UnreadLookups::new(&handles.env, &handles.partitions),
             share_paces: Mutex::default(),
+            history: Mutex::default(),
+            is_keeping_history: AtomicBool::new(false),
         }
     }
 
@@ -155,14 +165,31 @@ impl GroupLags {
             let standings = self.next_standings(&mut shards, &ReadGroupStandings::All).await.0;
             let (measured, now) = (self.measure(standings, &|_| true, &mut waits).await, self.env.wall_ms());
             for group in &measured {
-                for of_topic in group.partitions.chunk_by(|one, next| one.at.topic == next.at.topic) {
-                    let oldest = of_topic.iter().try_fold(0, |oldest, it| Some(it.lag(now).lag.time_ms?.max(oldest)));
-                    let (group, topic) = (&group.standing.listed.group, &of_topic[0].at.topic);
-                    times.extend(oldest.map(|time_ms| (group.clone(), topic.clone(), time_ms)));
-                }
+                let id = &group.standing.listed.group;
+                times.extend(group.by_topic(now).filter_map(|(topic, lag)| Some((id.clone(), topic, lag.time_ms?))));
             }
         }
         times
+    }
+
+    /// Samples the requested groups, and as many others as one batch holds.
+    async fn sample_history(&self) {
+        let (mut shards, now) = (self.ready_shards().await.0, self.env.wall_ms());
+        let requested = self.history.lock().requested(now);
+        let mut standings = self.next_standings(&mut shards, &ReadGroupStandings::All).await.0;
+        standings.retain(|it| it.members > 0 || self.history.lock().follows(&it.listed.group, now));
+        for group in requested {
+            if !shards.is_empty() && standings.iter().all(|standing| standing.listed.group != group) {
+                let found = self.groups.send(&group, ReadGroupStandings::Of(group.clone()));
+                standings.extend(self.env.timeout(STEP_TIMEOUT, found).await.and_then(Result::ok).unwrap_or_default());
+            }
+        }
+        let measured = self.measure(standings, &|_| true, &mut LagWaits::new(STEP_TIMEOUT)).await;
+        let sample = |group: MeasuredGroup| {
+            let lags: TopicLags = group.by_topic(now).map(|(topic, lag)| (topic, lag.offsets)).collect();
+            (group.standing.listed.group, group.standing.members, lags)
+        };
+        self.history.lock().add(now, measured.into_iter().map(sample).collect());
     }
 
     /// The shards of this broker that respond in time, and whether any does not.
@@ -214,7 +241,7 @@ impl GroupLags {
             let shown = offsets.chunk_by(|one, next| one.id.topic == next.id.topic).filter(|it| topics(&it[0].topic));
             let mut partitions = Vec::with_capacity(offsets.len());
             partitions.extend(shown.flatten().cloned().map(|at| MeasuredPartition { at, undone: None, unread: None }));
-            MeasuredGroup { standing, partitions }
+            MeasuredGroup { standing, partitions, uncommitted: BTreeSet::new() }
         };
         let mut groups: Vec<MeasuredGroup> = all.into_iter().map(visible).collect();
         let now = self.env.wall_ms();
@@ -226,8 +253,23 @@ impl GroupLags {
         }
 
         let image = self.metadata.image();
+        let mut probes = BTreeMap::new();
+        for (topic, id) in groups.iter().flat_map(|group| group.without_offset(&image)) {
+            probes.entry(id).or_insert_with(|| MeasuredPartition::probe(topic, id));
+        }
+        let committed = groups.iter_mut().flat_map(|group| &mut group.partitions);
+        self.ask_leaders(&image, committed.chain(probes.values_mut()).collect(), waits).await;
+        for group in &mut groups {
+            let may_have_records = |id| probes[&id].unread.is_none_or(|log| log.end > log.start);
+            let topics = group.without_offset(&image).filter(|(_, id)| may_have_records(*id));
+            group.uncommitted = topics.map(|(topic, _)| topic.clone()).collect();
+        }
+        groups
+    }
+
+    async fn ask_leaders(&self, image: &ClusterImage, partitions: Vec<&mut MeasuredPartition>, waits: &mut LagWaits) {
         let mut by_leader: BTreeMap<BrokerId, Vec<&mut MeasuredPartition>> = BTreeMap::new();
-        for partition in groups.iter_mut().flat_map(|group| &mut group.partitions) {
+        for partition in partitions {
             let id = partition.at.id;
             let registration = image.topics.by_id(id.topic).and_then(|topic| topic.partition(id.partition));
             if let Some(leader) = registration.and_then(|registration| registration.leader) {
@@ -242,7 +284,6 @@ impl GroupLags {
         }
         let outcomes = leaders.into_iter().zip(join_all(asked).await);
         waits.late_leaders.extend(outcomes.filter(|(_, outcome)| outcome.is_none()).map(|(leader, _)| leader));
-        groups
     }
 
     /// A share group's offsets are kept by the share coordinators.
@@ -286,13 +327,62 @@ impl GroupLags {
     }
 }
 
+/// Samples the lag of this broker's groups for ever. Returns at once if another call is doing that.
+pub async fn keep_lag_history(lags: &GroupLags) {
+    if lags.is_keeping_history.swap(true, Ordering::Relaxed) {
+        return;
+    }
+    loop {
+        lags.env.sleep(Duration::from_millis(LAG_HISTORY_STEP_MS.unsigned_abs())).await;
+        lags.sample_history().await;
+    }
+}
+
+/// The lag of a group over the last hour, as if there were only the `topics`.
+pub fn lag_history(lags: &GroupLags, group: &str, topics: NameFilter<'_>) -> Vec<(WallMillis, i64)> {
+    let mut history = lags.history.lock();
+    history.request(group, lags.env.wall_ms());
+    history.of(group, topics)
+}
+
 impl MeasuredGroup {
+    /// The partitions without a committed offset, if the group commits offsets at all. They belong to the subscribed
+    /// topics or, for a group without members, to the topics that it has offsets of.
+    fn without_offset<'a>(
+        &'a self,
+        image: &'a ClusterImage,
+    ) -> impl Iterator<Item = (&'a TopicName, TopicIdPartition)> {
+        let GroupStanding { members, subscribed, shared, .. } = &self.standing;
+        let is_committing = shared.is_empty() && !self.partitions.is_empty();
+        let committed = self.partitions.chunk_by(|one, next| one.at.topic == next.at.topic).map(|it| &it[0].at.topic);
+        let names = subscribed.iter().chain(committed.filter(|_| *members == 0)).filter(move |_| is_committing);
+        let topics = names.filter_map(|name| image.topics.by_name(name));
+        topics.flat_map(|topic| {
+            let lacks = |index: &PartitionIndex| {
+                let wanted = (&topic.name, *index);
+                self.partitions.binary_search_by(|it| (&it.at.topic, it.at.id.partition).cmp(&wanted)).is_err()
+            };
+            let indexes = (0..).take(topic.partitions.len()).filter(lacks);
+            indexes.map(|partition| (&topic.name, TopicIdPartition { topic: topic.id, partition }))
+        })
+    }
+
+    /// The lag in each topic that has a committed offset, or is among the `uncommitted`.
+    fn by_topic(&self, now: WallMillis) -> impl Iterator<Item = (TopicName, GroupLag)> {
+        let mut lags: BTreeMap<_, _> =
+            self.uncommitted.iter().map(|topic| (topic.clone(), GroupLag::default())).collect();
+        for partitions in self.partitions.chunk_by(|one, next| one.at.topic == next.at.topic) {
+            let topic = &partitions[0].at.topic;
+            lags.insert(topic.clone(), summed(partitions, self.uncommitted.contains(topic), now));
+        }
+        lags.into_iter()
+    }
+
     fn overview(&self, now: WallMillis) -> GroupOverview {
         let GroupStanding { listed, members, subscribed, shared, rebalanced_ms, .. } = &self.standing;
         let with_offsets = self.partitions.iter().map(|partition| &partition.at.topic);
         let topics: BTreeSet<&TopicName> =
             subscribed.iter().chain(with_offsets).chain(shared.iter().map(|shared| &shared.topic)).collect();
-        let lags: Vec<PacedLag> = self.partitions.iter().map(|partition| partition.lag(now)).collect();
         GroupOverview {
             group: listed.group.to_string(),
             group_type: listed.group_type.name().into(),
@@ -301,14 +391,25 @@ impl MeasuredGroup {
             members: *members,
             topics: topics.iter().take(TOPICS_NAMED_MAX).map(ToString::to_string).collect(),
             topic_count: topics.len(),
-            lag: PacedLag::sum(&lags),
+            lag: summed(&self.partitions, !self.uncommitted.is_empty(), now),
             recent_rebalances: rebalanced_ms.iter().filter(|at_ms| now - **at_ms < RECENT_REBALANCES_MS).count(),
             last_rebalance_ms: rebalanced_ms.last().copied(),
         }
     }
 }
 
+fn summed(partitions: &[MeasuredPartition], is_partial: bool, now: WallMillis) -> GroupLag {
+    let sum = PacedLag::sum(&Vec::from_iter(partitions.iter().map(|partition| partition.lag(now))));
+    if is_partial { PacedLag::lower_bound(sum) } else { sum }
+}
+
 impl MeasuredPartition {
+    /// A position beyond the log, for which the leader reports the log's bounds without reading it.
+    fn probe(topic: &TopicName, id: TopicIdPartition) -> MeasuredPartition {
+        let at = PacedOffset { topic: topic.clone(), id, offset: Offset::MAX, pace: None };
+        MeasuredPartition { at, undone: None, unread: None }
+    }
+
     fn lag(&self, now: WallMillis) -> PacedLag {
         let read = self.at.pace.and_then(|pace| pace.per_second(now));
         self.unread.map_or_else(PacedLag::default, |unread| PacedLag::new(self.at.offset, read, self.undone, &unread))

@@ -45,9 +45,25 @@ impl PacedLag {
     /// The lag in all of these partitions; nothing is known of it if there are none.
     pub(super) fn sum(parts: &[PacedLag]) -> GroupLag {
         let Some(sum) = parts.iter().copied().reduce(PacedLag::plus) else { return GroupLag::default() };
-        match parts.iter().any(|part| part.lag.trend == LagTrend::Stalled) {
-            true => GroupLag { trend: LagTrend::Stalled, catch_up_ms: None, ..sum.lag },
-            false => sum.with_trend().lag,
+        let has = |trend| parts.iter().any(|part| part.lag.trend == trend);
+        if has(LagTrend::Stalled) {
+            return GroupLag { trend: LagTrend::Stalled, catch_up_ms: None, ..sum.lag };
+        }
+        // The sum may shrink while one partition never catches up.
+        let lag = sum.with_trend().lag;
+        GroupLag { catch_up_ms: lag.catch_up_ms.filter(|_| !has(LagTrend::Growing)), ..lag }
+    }
+
+    /// What remains true of a sum that omits partitions whose lag is unknown.
+    pub(super) fn lower_bound(lag: GroupLag) -> GroupLag {
+        let is_unfavourable = matches!(lag.trend, LagTrend::Growing | LagTrend::Stalled);
+        let offsets = lag.offsets.filter(|offsets| *offsets > 0);
+        GroupLag {
+            offsets,
+            time_ms: lag.time_ms.filter(|_| offsets.is_some()),
+            trend: if is_unfavourable { lag.trend } else { LagTrend::Unknown },
+            catch_up_ms: None,
+            ..lag
         }
     }
 
@@ -121,6 +137,18 @@ mod tests {
         assert_eq!(lag(998, None, UnreadRecords { is_empty: true, ..unseen }), (Some(0), Some(0), 0));
         assert_eq!([lag(999, None, unseen), lag(500, None, unseen)], [(None, None, 0), (Some(500), None, 0)]);
         assert_eq!(lag(400, Some(3), unread(7, 0.0)), (Some(3), Some(7), 0));
+    }
+
+    #[test]
+    fn a_partial_sum_promises_nothing() {
+        let part = |offset, read| PacedLag::new(offset, Some(read), None, &unread(90_000, 10.0));
+        let bound = |part| PacedLag::lower_bound(PacedLag::sum(&[part]));
+        assert_eq!(bound(part(1000, 0.0)), GroupLag::default());
+        let (shrinking, growing) = (bound(part(400, 30.0)), bound(part(400, 5.0)));
+        assert_eq!((shrinking.offsets, shrinking.trend, shrinking.catch_up_ms), (Some(600), LagTrend::Unknown, None));
+        assert_eq!(growing.trend, LagTrend::Growing);
+        let mixed = PacedLag::sum(&[part(400, 90.0), part(400, 5.0)]);
+        assert_eq!((mixed.trend, mixed.catch_up_ms), (LagTrend::Shrinking, None));
     }
 
     #[test]

@@ -5,6 +5,7 @@
 pub mod clients;
 pub mod groups;
 mod lag;
+mod lag_history;
 mod rebalances;
 pub mod refusals;
 pub mod remedies;

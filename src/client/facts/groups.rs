@@ -9,7 +9,7 @@ use crate::client::KafkaClient;
 use crate::error::ClientError;
 use crate::routes::{CoordinatorType, Destination};
 use ottla_admin::group_pages::{GroupCounts, GroupPage, GroupPageInquiry};
-use ottla_admin::groups::{GroupFacts, GroupOverview, InspectGroup, ListGroupOverviews};
+use ottla_admin::groups::{GroupFacts, GroupOverview, InspectGroup, LagHistoryInquiry, ListGroupOverviews};
 use ottla_admin::{Gathered, SilentNode};
 use ottla_base::ids::BrokerId;
 
@@ -39,6 +39,12 @@ impl KafkaClient {
         let answer = self.ask(coordinator, &InspectGroup { group: group.to_owned() }).await;
         answer.map_err(|error| error.about(format_args!("group {group}")))
     }
+}
+
+/// The lag of a group over the last hour: times with the lag in offsets, oldest first.
+pub async fn lag_history(client: &KafkaClient, group: &str) -> Result<Vec<(i64, i64)>, ClientError> {
+    let coordinator = Destination::Coordinator(CoordinatorType::Group, group);
+    client.ask(coordinator, &LagHistoryInquiry { group: group.to_owned() }).await
 }
 
 /// The `rows` of the list that `inquiry` selects and sorts. The brokers send no later rows, and earlier ones in pieces.

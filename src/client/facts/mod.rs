@@ -18,7 +18,7 @@ mod transactions;
 mod verdict;
 
 pub use clients::ConnectedClients;
-pub use groups::{GroupOverviews, group_rows};
+pub use groups::{GroupOverviews, group_rows, lag_history};
 pub use hot_keys::{FrequentKey, HotKeys};
 pub use jobs::{StartedJob, all_jobs};
 pub use loads::{PartitionLoads, PartitionSkew, TopicLoads, percent};

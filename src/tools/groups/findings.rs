@@ -61,7 +61,10 @@ impl GroupReport {
         let GroupOverview { state, members, lag, protocol_type, .. } = &self.overview;
         let has_offsets = self.partitions.iter().any(|partition| partition.committed.is_some());
         let has = if *members == 0 { "no members".into() } else { counted(*members, "member") };
-        match lag.offsets {
+        // The coordinator reports a lag of 0 as unknown if some partitions have no committed offset.
+        let mut committed = self.partitions.iter().filter(|partition| partition.committed.is_some());
+        let is_level = has_offsets && lag.offsets.unwrap_or(0) == 0 && committed.all(|it| it.lag.offsets == Some(0));
+        match lag.offsets.or(is_level.then_some(0)) {
             _ if state == "NotReady" => {
                 let advice = "A topic in the Kafka Streams topology is missing or has the wrong number of partitions.";
                 finding(Troubled, "The application is not ready and has no tasks", advice)
@@ -74,17 +77,27 @@ impl GroupReport {
             }
             None if has_offsets => finding(Troubled, "Lag is unknown because a partition leader is not responding", ""),
             None => finding(Neutral, &format!("The group has {has}. It has no committed offsets"), ""),
+            Some(0) if *members == 0 && lag.offsets.is_none() => {
+                let advice = "The group has no lag in the other partitions.";
+                finding(
+                    Neutral,
+                    "The group has no members. Its lag is unknown for partitions without a committed offset",
+                    advice,
+                )
+            }
             Some(0) if *members == 0 => finding(Neutral, "The group has no members and no lag", ""),
             Some(_) if *members == 0 => {
                 let advice = "Start the group's consumers, or delete the group if it is no longer needed.";
                 finding(Troubled, &format!("The group has no members and is {}", behind(lag)), advice)
             }
             Some(_) => match (pace(lag), self.unknown_lags()) {
+                (_, 0) if lag.offsets.is_none() => {
+                    finding(Neutral, "Lag is unknown for subscribed partitions without a committed offset", "")
+                }
                 (known, 0) => known,
                 (known, _) if known.health >= Troubled => known,
                 (_, unknown) => {
-                    let others =
-                        if lag.offsets == Some(0) { "has no lag".into() } else { format!("is {}", behind(lag)) };
+                    let others = if is_level { "has no lag".into() } else { format!("is {}", behind(lag)) };
                     let advice = format!(
                         "The group {others} in the partitions that have committed offsets. If a partition has none, \
                          its consumer may be failing on the first record."
