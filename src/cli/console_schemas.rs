@@ -26,6 +26,8 @@ impl SchemaProperties<'_> {
     /// The view of a consumer, and what separates a schema ID from its key or value if IDs are printed.
     pub(super) fn view(&mut self, env: &Env) -> Result<(RecordView, Option<String>), String> {
         let mut view = RecordView::new(env, self.schemas(env)?, |_| ());
+        // Confluent's formatter ignores it.
+        self.0.remove("value.deserializer");
         let is_printed =
             |name: &str, default| self.0.get(name).map_or(default, |word| word.trim().eq_ignore_ascii_case("true"));
         view.decodes = KeyOrValue::BOTH.map(|part| {
@@ -60,7 +62,11 @@ impl SchemaProperties<'_> {
         for part in KeyOrValue::BOTH {
             let (name, subject) = (part.name(), part.subject(topic));
             let (draft, id) = (self.draft(name, schema_type, normalize)?, self.0.remove(&format!("{name}.schema.id")));
-            let message = self.0.remove(&format!("{name}.message.full.name"));
+            let message = self
+                .0
+                .remove(&format!("{name}.schema.full.name"))
+                .or(self.0.remove(&format!("{name}.message.full.name")));
+            self.reject_unsupported(name)?;
             if part == KeyOrValue::Key && (!has_keys || has_plain_keys) {
                 continue;
             }
@@ -69,6 +75,12 @@ impl SchemaProperties<'_> {
                 (Some(id), _) => {
                     let id = SchemaRef::parse(id.trim())
                         .ok_or_else(|| format!("{name}.schema.id={id}: expected a number"))?;
+                    if let (true, SchemaRef::Id(number)) = (registers, id) {
+                        registry
+                            .register_by_id(&subject, number.cast_unsigned())
+                            .await
+                            .map_err(SchemaLoadFailure::from)?;
+                    }
                     schemas.named(id, &subject).await?
                 }
                 (None, draft) if uses_latest && (draft.is_none() || !registers) => schemas
@@ -87,9 +99,22 @@ impl SchemaProperties<'_> {
                     return Err(format!("set the property {name}.schema, {name}.schema.file or {name}.schema.id"));
                 }
             };
-            encoder.parts[part as usize] = Some(PartSchema { schema, message, is_chosen: true });
+            encoder.parts[part as usize] =
+                Some(PartSchema { schema, message: message.map(|name| name.trim().to_owned()), is_chosen: true });
         }
         Ok(encoder)
+    }
+
+    /// Ignoring these properties would register the schema in another subject, or without its rules.
+    fn reject_unsupported(&mut self, part: &str) -> Result<(), String> {
+        let key = format!("{part}.subject.name.strategy");
+        if let Some(class) = self.0.remove(&key).filter(|class| !class.trim().ends_with(".TopicNameStrategy")) {
+            return Err(format!("{key}={class} is not supported: use `ottla produce --subject` for another subject"));
+        }
+        match self.0.keys().find(|key| key.starts_with(&format!("{part}.rule.set"))) {
+            Some(key) => Err(format!("the property {key} is not supported: Ottla does not execute rules")),
+            None => Ok(()),
+        }
     }
 
     fn draft(&mut self, part: &str, schema_type: SchemaType, normalize: bool) -> Result<Option<SchemaDraft>, String> {

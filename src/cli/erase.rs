@@ -19,7 +19,7 @@ use ottla_base::timestamps::timestamp_text;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_jobs;
 use ottla_tools::receipt::{Receipt, job_text};
-use ottla_tools::records::LoadedSchema;
+use ottla_tools::records::{JsonKeys, LoadedSchema};
 
 /// What it costs to retire the keys of a topic.
 pub(super) const PRICE_OF_RETIRING: &str = "Retiring a topic's encryption keys re-encrypts the whole topic with \
@@ -66,8 +66,8 @@ pub(super) struct EraseArgs {
     #[arg(long, short, requires = "which")]
     topic: Option<String>,
 
-    /// A record key to erase; can be repeated. If the subject TOPIC-key exists, the key is also serialized with each of
-    /// its schemas, and those forms are erased too
+    /// A record key to erase; can be repeated. If the schema registry has a TOPIC-key subject, the key is also
+    /// serialized with each schema version, and records with those serialized keys are erased too
     #[arg(id = "key", long, value_name = "KEY", allow_hyphen_values = true)]
     keys: Vec<String>,
 
@@ -130,14 +130,15 @@ impl EraseArgs {
         self.shared.give_keys(client, JobAction::EraseAndRetire, topic, given).await
     }
 
-    /// Waits for an existing job. The job knows only the number of serialized forms, of which a key has at most one
-    /// for each key schema and one in plain text.
+    /// Waits for an existing job, which counts every serialized form of a key as a key.
     async fn follow(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
         let mut receipt = self.shared.wait(client, id).await?;
-        if !receipt.warnings.is_empty() {
-            let schemas = self.key_schemas(client, &receipt.order.topic).await.map_or(0, |versions| versions.len());
-            let count = receipt.order.keys.div_ceil(schemas + 1);
-            receipt = receipt.for_keys(count);
+        if let Some(warning) = receipt.warnings.first_mut()
+            && self.key_schemas(client, &receipt.order.topic).await.is_ok_and(|versions| !versions.is_empty())
+        {
+            warning.push_str(
+                ". The count includes the form that each key schema gives a key, of which only one may match",
+            );
         }
         self.shared.report(receipt)
     }
@@ -172,9 +173,10 @@ impl EraseArgs {
             }
             versions => versions?,
         };
-        let mut misfits = 0;
+        let (mut misfits, mut json_keys) = (0, JsonKeys::default());
         for key in keys.iter().filter(|_| !versions.is_empty()) {
             let (before, text) = (forms.len(), String::from_utf8_lossy(key));
+            json_keys.add(&versions, &text);
             for schema in &versions {
                 forms.extend(schema.key_forms(&text)?.map(|[stored, _]| stored));
             }
@@ -185,6 +187,12 @@ impl EraseArgs {
                 "no schema of subject {topic}-key fits {}. Such keys are matched only as plain text",
                 counted(misfits, "key")
             ));
+        }
+        match json_keys.spellings(client, topic).await {
+            Ok(spellings) => forms.extend(spellings),
+            Err(why) => warn(&format!(
+                "cannot read topic {topic}, so this job will miss JSON keys with other spacing or member order: {why}"
+            )),
         }
         forms.sort_unstable();
         forms.dedup();

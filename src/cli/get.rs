@@ -94,7 +94,7 @@ impl GetArgs {
         let client = self.client.connect(env).await?;
         let schemas = if self.raw { None } else { Some(self.registry.schemas(&self.client, &client).await?) };
         let key = self.key_forms(schemas.as_ref()).await?;
-        let found = KeyLookup::of(&client, self.topic(), &key, self.all_partitions).await?;
+        let found = KeyLookup::of(&client, self.topic(), &key, self.all_partitions, warn).await?;
         let all = counted(found.partition_count, "partition");
         let Some((partition, offset)) = found.position else {
             let hint = match &schemas {
@@ -148,6 +148,7 @@ impl GetArgs {
             .of_keys(self.topic())
             .await
             .map_err(|why| format!("{}. To search without schemas, use --raw", String::from(why)))?;
+        forms.json.add(&versions, self.key());
         for schema in &versions {
             let Some([stored, payload]) = schema.key_forms(self.key())? else { continue };
             forms.stored.insert(stored);

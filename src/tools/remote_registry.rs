@@ -81,6 +81,12 @@ pub fn bearer_login(token: &str) -> Secret {
 }
 
 impl RemoteRegistry {
+    /// The ID of the Kafka cluster that the registry belongs to, if it tells.
+    pub async fn cluster_id(&self) -> Option<String> {
+        let scope = self.ask("/v1/metadata/id", None).await.ok()?;
+        scope["scope"]["clusters"]["kafka-cluster"].as_str().map(str::to_owned)
+    }
+
     /// The names of the subjects.
     pub async fn subjects(&self, prefix: Option<&str>, with_deleted: bool) -> Result<Value, RemoteFailure> {
         let prefix = prefix.map(|prefix| format!("&subjectPrefix={}", encoded(prefix))).unwrap_or_default();
@@ -118,6 +124,18 @@ impl RemoteRegistry {
     pub async fn register(&self, subject: &str, draft: &SchemaDraft) -> Result<Value, RemoteFailure> {
         let path = format!("/subjects/{}/versions?normalize={}", encoded(subject), draft.normalize);
         self.ask(&path, Some(&self.body(draft).await?)).await
+    }
+
+    /// Adds the schema with this ID to a subject, unless the subject has it.
+    pub async fn register_by_id(&self, subject: &str, id: u32) -> Result<Value, RemoteFailure> {
+        let mut found = match self.by_id(id, Some(subject)).await {
+            Err(failure) if failure.is_not_found() => self.by_id(id, None).await?,
+            found => found?,
+        };
+        let fields =
+            ["schema", "schemaType", "references", "metadata", "ruleSet"].map(|name| (name, found[name].take()));
+        let body = Value::from_iter(fields.into_iter().filter(|(_, value)| !value.is_null()));
+        self.ask(&format!("/subjects/{}/versions", encoded(subject)), Some(&body.to_string())).await
     }
 
     /// `is_compatible` and `messages`: against one version, or else against those that the subject's level demands.

@@ -144,3 +144,44 @@ def test_confluent_console_tools(shop: Shop, tool: str, schema: str, line: str) 
     assert "Unknown magic byte" in shop.ottla(*read, "--property", "print.key=true", code=1).err
     as_text = "key.deserializer=org.apache.kafka.common.serialization.StringDeserializer"
     assert shop.ottla(*read, "--property", "print.key=true", "--property", as_text).out == f"k\t{line}\n"
+
+
+def test_confluent_console_properties(shop: Shop) -> None:
+    def tool(name: str, topic: str, *properties: str, given: str = "", code: int = 0) -> Any:
+        words = [word for it in (f"schema.registry.url={shop.site.url('registry')}", *properties)
+                 for word in ("--property", it)]
+        ending = ["--from-beginning", "--max-messages", 1] if name == "consumer" else []
+        return shop.ottla(f"kafka-protobuf-console-{name}", "--bootstrap-server", shop.site.bootstrap, "--topic", topic,
+                          *words, *ending, given=given, code=code)
+
+    schema = 'value.schema=syntax = "proto3"; message A { string id = 1; } message B { string id = 1; }'
+    tool("producer", "second", schema, "value.schema.full.name=B", given='{"id":"1"}')
+    (line,) = shop.ottla("consume", "second", "--until", "end", "--decode", "--json").lines
+    assert line["value_message"] == "B"
+    number = line["value_schema_id"]
+    assert tool("consumer", "second", "print.key=true", "print.schema.ids=true",
+                "value.deserializer=any").out == f'null\tnull\t{{"id":"1"}}\t{number}\n'
+    tool("producer", "by-id", f"value.schema.id={number}", given='{"id":"1"}')
+    assert shop.site.registry().get("/subjects/by-id-value/versions/1").ok()["id"] == number
+    for unsupported in ("value.subject.name.strategy=io.confluent.RecordNameStrategy", "value.rule.set={}"):
+        assert "is not supported" in tool("producer", "never", schema, unsupported, given="{}", code=1).err
+    assert "never-value" not in shop.site.registry().get("/subjects").ok()
+
+
+def test_a_field_that_must_be_encrypted_is_not_stored_in_clear_text(shop: Shop) -> None:
+    rule = {"name": "hide", "kind": "TRANSFORM", "mode": "WRITEREAD", "type": "ENCRYPT", "tags": ["PII"]}
+    schema = record("Person", {"name": "ssn", "type": "string", "confluent:tags": ["PII"]})
+    shop.site.registry().post("/subjects/people-value/versions",
+                              {"schema": schema, "ruleSet": {"domainRules": [rule]}}).ok()
+    assert 'rule "hide"' in shop.ottla("produce", "people", "--encode", given='{"ssn":"1"}', code=1).err
+    assert shop.stored("people") == []
+
+
+def test_json_keys_are_found_in_any_spelling(shop: Shop) -> None:
+    shop.create("spelled", 3)
+    prefix = b"\0" + shop.register("spelled-key", '{"type":"object"}', "JSON").to_bytes(4, "big")
+    shop.write("spelled", [{"key": prefix + key, "value": key} for key in (b'{"id": 7, "tenant": "a"}', b'{"id": 8}')])
+    typed = '{"tenant":"a","id":7}'
+    assert shop.ottla("get", "spelled", typed).out == '{"id": 7, "tenant": "a"}\n'
+    shop.ottla("erase", "--topic", "spelled", "--key", typed, "--yes")
+    assert shop.ottla("consume", "spelled", "--until", "end").out == '{"id": 8}\n'

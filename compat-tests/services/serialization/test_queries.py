@@ -84,3 +84,20 @@ def test_the_manual(shop: Shop, tmp_path: Path) -> None:
                                capture_output=True, timeout=LIMIT_S, check=False)
         assert ended.returncode == 0, f"{script}\n{ended.stderr}"
         assert not expected or ended.stdout == expected, script
+
+
+def test_partial_results_are_announced(shop: Shop) -> None:
+    shop.create("partial")
+    for doc in ("first", "second"):
+        shop.register("partial-key", record("Key", {"name": "id", "type": "long", "doc": doc}))
+        shop.ottla("produce", "partial", "--json", "--encode", given='{"key":{"id":1},"value":"v"}')
+    assert "several schemas" in shop.ottla("consume", "partial", "--latest").err
+    assert "open transaction" not in shop.ottla("get", "partial", '{"id":1}').err
+    producer = Producer({**shop.site.kafka(), "transactional.id": "partial"})
+    producer.init_transactions()
+    producer.begin_transaction()
+    producer.produce("partial", "uncommitted")
+    producer.flush()
+    for words in (("get", "partial", '{"id":1}'), ("consume", "partial", "--latest")):
+        assert "open transaction hides the newest records of 1 partition" in shop.ottla(*words).err
+    producer.abort_transaction()

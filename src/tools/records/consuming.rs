@@ -85,6 +85,7 @@ impl Consumption {
         plan: &RangePlan,
         warn: fn(&str),
     ) -> Result<ConsumeEnd, String> {
+        plan.warn_of_hidden(client, warn).await?;
         let (ranges, mut passes) = (plan.stored_ranges(client).await?, LatestPasses::new(KEYS_MAX));
         while !passes.is_done() && !self.has_enough() {
             let pass = Box::pin(passes.next(plan.reader_of(client, &ranges), warn));

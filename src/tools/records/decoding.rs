@@ -17,6 +17,8 @@ use ottla_schemas::{Framed, JsonStyle, SchemaRef, SchemaType};
 /// Most schemas that are kept, and most different warnings.
 const KNOWN_MAX: usize = 1000;
 const WARNINGS_MAX: usize = 10;
+/// Every 64-bit number may look like another schema ID. After so many unknown ones, such data is taken as it is.
+const CHANCE_MISSES_MAX: usize = 20;
 
 type SchemaOutcome = Result<Arc<LoadedSchema>, SchemaLoadFailure>;
 type SchemaQuery = (SchemaRef, String, oneshot::Sender<SchemaOutcome>);
@@ -32,6 +34,7 @@ pub struct RecordView {
     has_registry: bool,
     queries: mpsc::Sender<SchemaQuery>,
     known: BTreeMap<(KeyOrValue, SchemaRef), SchemaOutcome>,
+    chance_misses: [usize; 2],
     warn: fn(&str),
     warned: BTreeSet<(KeyOrValue, SchemaRef)>,
 }
@@ -85,6 +88,7 @@ impl RecordView {
             has_registry,
             queries,
             known: BTreeMap::new(),
+            chance_misses: [0; 2],
             warn,
             warned: BTreeSet::new(),
         }
@@ -140,11 +144,19 @@ impl RecordView {
         let header = header.and_then(|header| header.value.as_deref());
         let data = record.part(part).filter(|data| header.is_some() || matches!(data.first(), Some(0 | 1)));
         let framed = data.and_then(|data| Framed::parse(data, header).ok());
-        let Some(framed) = framed.filter(|framed| !matches!(framed.schema, SchemaRef::Id(..=0))) else {
+        let is_new_guess =
+            |framed: &Framed<'_>| !framed.is_deliberate() && !self.known.contains_key(&(part, framed.schema));
+        let is_plausible = |framed: &Framed<'_>| {
+            !(matches!(framed.schema, SchemaRef::Id(..=0))
+                || self.chance_misses[part as usize] >= CHANCE_MISSES_MAX && is_new_guess(framed))
+        };
+        let Some(framed) = framed.filter(is_plausible) else {
             self.parts[part as usize].state = DecodingState::Plain;
             return Ok(());
         };
+        let is_guess = is_new_guess(&framed);
         let schema = self.schema(record.topic, part, framed.schema);
+        self.chance_misses[part as usize] += usize::from(is_guess && schema.is_err());
         let json = &mut self.parts[part as usize].json;
         json.clear();
         let is_deliberate = framed.is_deliberate();

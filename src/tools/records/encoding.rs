@@ -53,6 +53,7 @@ impl RecordEncoder {
             is_plain &= !note.is_binary;
             let Some(data) = data.as_mut().filter(|_| !note.is_binary) else { continue };
             let Some(PartSchema { schema, message, .. }) = self.schema_of(part, &note).await? else { continue };
+            schema.rules.clone()?;
             let failed = |why| format!("the {} does not match schema {}: {why}", part.name(), schema.id);
             let indexes = message.map(|name| self.indexes(part, &schema, name)).transpose().map_err(failed)?;
             let (prefix, payload) = self.serialized(&schema, indexes.as_deref(), data, &note).map_err(failed)?;

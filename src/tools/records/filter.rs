@@ -6,13 +6,13 @@ use std::cmp::Ordering;
 
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::json_text::{any_at, unquoted};
+use super::json_text::{any_at, union_branch, unquoted};
 use crate::quantities::parse_time;
+use ottla_base::ids::WallMillis;
 use ottla_records::Header;
 
 const POINTER_DEPTH_MAX: usize = 32;
 const COMPILED_BYTES_MAX: usize = 512 << 10;
-const UNION_BRANCHES: [&str; 5] = ["{\"int\":", "{\"long\":", "{\"float\":", "{\"double\":", "{\"string\":"];
 /// Each with the name of its test, and whether that is negated. Longer ones come before their prefixes.
 const OPERATORS: [(&str, &str, bool); 10] = [
     (" contains ", "", false),
@@ -118,26 +118,16 @@ impl FilterTest {
     pub fn holds(&self, bytes: &[u8]) -> bool {
         match self {
             FilterTest::Finds(pattern) => pattern.is_match(bytes),
-            FilterTest::Equals(text) => bytes == text.as_bytes(),
-            FilterTest::Compares(text, results) => match ExactNumber::parse(text.as_bytes()) {
-                Some(bound) => ExactNumber::parse(bytes).is_some_and(|it| results.contains(&it.compare(&bound))),
-                None => {
-                    // As text, 19:14:00.250Z would come before 19:14:00Z.
-                    let instant = |text: &str| parse_time(text).filter(|_| text.contains(':'));
-                    let instants =
-                        instant(text).and_then(|bound| Some(instant(str::from_utf8(bytes).ok()?)?.cmp(&bound)));
-                    results.contains(&instants.unwrap_or_else(|| bytes.cmp(text.as_bytes())))
-                }
-            },
+            FilterTest::Equals(text) => {
+                bytes == text.as_bytes() || instant(text.as_bytes()).is_some_and(|it| instant(bytes) == Some(it))
+            }
+            FilterTest::Compares(text, results) => compare(bytes, text).is_some_and(|it| results.contains(&it)),
         }
     }
 
     /// In JSON, 1.0 equals 1, and the name of a union's branch does not hide its value.
     pub fn holds_for_json(&self, value: &str) -> bool {
-        let branch = |opening: &&str| value.strip_prefix(*opening)?.strip_suffix('}');
-        if UNION_BRANCHES.iter().find_map(branch).is_some_and(|inner| self.holds_for_plain(inner)) {
-            return true;
-        }
+        let value = union_branch(value).filter(|inner| !inner.starts_with(['{', '['])).unwrap_or(value);
         // As text, an object or an array would be greater than any word.
         !(matches!(self, FilterTest::Compares(..)) && value.starts_with(['{', '['])) && self.holds_for_plain(value)
     }
@@ -148,6 +138,29 @@ impl FilterTest {
         }
         self.holds(unquoted(value).as_bytes())
     }
+}
+
+/// Numbers are compared with numbers, and times with times, years or milliseconds since 1970. The rest is text.
+fn compare(bytes: &[u8], bound: &str) -> Option<Ordering> {
+    let Some(number) = ExactNumber::parse(bound.as_bytes()) else {
+        // As text, 19:14:00.250Z would come before 19:14:00Z.
+        let instants = instant(bound.as_bytes()).and_then(|bound| Some(instant(bytes)?.cmp(&bound)));
+        return Some(instants.unwrap_or_else(|| bytes.cmp(bound.as_bytes())));
+    };
+    if let Some(value) = ExactNumber::parse(bytes) {
+        return Some(value.compare(&number));
+    }
+    let (at_ms, bound) = (parse_time(str::from_utf8(bytes).ok()?)?, bound.parse::<WallMillis>().ok()?);
+    let year = bytes.get(..4).and_then(|digits| str::from_utf8(digits).ok()?.parse::<i64>().ok())?;
+    Some(if (1000..10_000).contains(&bound) { year } else { at_ms }.cmp(&bound))
+}
+
+/// The milliseconds of a date with a time, and the further digits of its fraction.
+fn instant(bytes: &[u8]) -> Option<(WallMillis, &str)> {
+    let text = Some(bytes).filter(|bytes| bytes.get(4) == Some(&b'-') && bytes.contains(&b':'))?;
+    let text = str::from_utf8(text).ok()?;
+    let fraction = text.split_once('.').and_then(|(_, rest)| rest.split(|c: char| !c.is_ascii_digit()).next());
+    Some((parse_time(text)?, fraction.and_then(|digits| digits.get(3..)).unwrap_or_default().trim_end_matches('0')))
 }
 
 impl ExactNumber {
@@ -248,7 +261,9 @@ mod tests {
     #[test]
     fn a_condition_holds_where_it_should() {
         let value = r#"{"amount":339.06,"day":"2026-02-05","note":"a = b","email":null,"a/b":[{"id":7}],
-            "n":{"long":7},"at":"2026-02-05T19:14:00.250Z"}"#;
+            "n":{"long":7},"at":"2026-02-05T19:14:00.250Z","fine":"2026-02-05T19:14:00.000500Z",
+            "sku":"ABCD-1","price":{"EUR":5},"net":{"bytes":150.00},"code":{"string":"a"},
+            "payment":{"com.x.Card":{"last4":1234}}}"#;
         let headers = [Header { key: "trace.id".into(), value: Some("17".into()) }];
         for (text, expected) in [
             ("amount>100", true),
@@ -264,6 +279,19 @@ mod tests {
             ("/a~1b/0/id = 7", true),
             ("n > 5", true),
             ("at > 2026-02-05T20:14:00+01:00", true),
+            ("at = 2026-02-05T20:14:00.25+01:00", true),
+            ("fine > 2026-02-05T19:14:00Z", true),
+            ("fine = 2026-02-05T19:14:00Z", false),
+            ("day >= 2026", true),
+            ("day > 2026", false),
+            ("at > 1770318840000", true),
+            ("sku > 1000", false),
+            ("price contains EUR", true),
+            ("price > 1", false),
+            ("net > 100", true),
+            ("code contains ring", false),
+            ("payment.last4 = 1234", true),
+            ("/payment/com.x.Card/last4 = 1234", true),
             ("key = k-1", true),
             ("key !~ ^k", false),
             ("header.trace.id > 9", true),

@@ -98,7 +98,8 @@ pub fn write_decoded_line<'a>(
 
 /// The record of a line, which may also be written by hand: only the value must be there, a key or value that is no
 /// string is its exact text, the headers may be an object, and the timestamp may be a time of RFC 3339. Topic and
-/// offset have no effect. The error names the field or the column.
+/// offset have no effect. Also returns what the line says about the schemas of its key and value. The error names the
+/// field or the column.
 pub(super) fn parse_noted_line(line: &[u8]) -> Result<(OutgoingRecord, [PartNote; 2]), String> {
     let line = str::from_utf8(line).map_err(|error| format!("invalid UTF-8 at byte {}", error.valid_up_to() + 1))?;
     if let Err(error) = serde_json::from_str::<IgnoredAny>(line) {

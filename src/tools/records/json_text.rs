@@ -66,6 +66,20 @@ pub fn any_at(text: &str, path: &[String], is_hit: &dyn Fn(&str) -> bool) -> boo
     JsonTokens { rest: text }.value_has(path, is_hit) && is_json(text)
 }
 
+/// The value inside `{"long": 7}` or `{"shop.Card": {…}}`, which is how the branch of an Avro union is named.
+pub fn union_branch(json: &str) -> Option<&str> {
+    let mut tokens = JsonTokens { rest: json };
+    let name = (tokens.next()? == "{").then(|| tokens.next())??;
+    let value = (is_branch_name(&unquoted(name)) && tokens.next()? == ":").then(|| tokens.value())?;
+    (tokens.next()? == "}").then_some(value)
+}
+
+/// Only a type with a namespace can be told from a field name of plain JSON.
+fn is_branch_name(name: &str) -> bool {
+    ["int", "long", "float", "double", "string", "bytes"].contains(&name)
+        || name.rsplit_once('.').is_some_and(|(_, last)| last.starts_with(|c: char| c.is_ascii_uppercase()))
+}
+
 /// The names and values of a valid JSON object, in their order. Any other JSON value has none.
 pub fn members(json: &str) -> impl Iterator<Item = (Cow<'_, str>, &str)> {
     let mut tokens = JsonTokens { rest: json.trim_ascii_start().strip_prefix('{').unwrap_or_default() };
@@ -93,6 +107,12 @@ impl<'a> JsonTokens<'a> {
     /// Searches the next value, and passes it unless it has a hit.
     fn value_has(&mut self, path: &[String], is_hit: &dyn Fn(&str) -> bool) -> bool {
         let Some((wanted, below)) = path.split_first() else { return is_hit(self.value()) };
+        if let Some(inner) = union_branch(self.rest).filter(|inner| union_branch(inner).is_none())
+            && self.clone().nth(1).is_some_and(|name| unquoted(name) != wanted.as_str())
+            && (JsonTokens { rest: inner }).value_has(path, is_hit)
+        {
+            return true;
+        }
         let Some(opening @ ("{" | "[")) = self.next() else { return false };
         if matches!(self.clone().next(), Some("}" | "]")) {
             self.next();

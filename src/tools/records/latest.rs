@@ -1,7 +1,7 @@
 //! Finds the newest record of each key in bounded memory. If a topic has too many keys for one pass, each pass covers
 //! a range of the keys' hashes.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::RangeInclusive;
 
@@ -9,6 +9,7 @@ use super::ranges::read_all;
 use super::record::ShownRecord;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::TopicReader;
+use ottla_schemas::{Framed, SchemaRef};
 
 /// The table of one pass then takes about 100 MB.
 pub(super) const KEYS_MAX: usize = 1_800_000;
@@ -19,6 +20,8 @@ pub(super) struct LatestPasses {
     hashers: [RandomState; 2],
     waiting: Vec<RangeInclusive<u64>>,
     keys_max: usize,
+    /// Up to two of the schemas that keys name.
+    key_schemas: BTreeSet<SchemaRef>,
 }
 
 /// The newest record of a key so far.
@@ -54,7 +57,12 @@ impl NewestRecord {
 
 impl LatestPasses {
     pub fn new(keys_max: usize) -> LatestPasses {
-        LatestPasses { hashers: Default::default(), waiting: vec![0..=u64::MAX], keys_max }
+        LatestPasses {
+            hashers: Default::default(),
+            waiting: vec![0..=u64::MAX],
+            keys_max,
+            key_schemas: BTreeSet::new(),
+        }
     }
 
     pub fn is_done(&self) -> bool {
@@ -64,8 +72,15 @@ impl LatestPasses {
     /// Reads all of `reader`, and returns the sorted positions of the newest records of some more keys. Keys whose
     /// newest record is a tombstone are omitted.
     pub async fn next(&mut self, reader: TopicReader, warn: fn(&str)) -> Result<Vec<(PartitionIndex, Offset)>, String> {
+        let has_warned = self.key_schemas.len() > 1;
         let Some(mut pass) = self.begin() else { return Ok(Vec::new()) };
         read_all(reader, warn, |_, record| pass.note(record)).await?;
+        if pass.passes.key_schemas.len() > 1 && !has_warned {
+            warn(
+                "the keys seem to use several schemas. --latest compares their bytes, so a key may appear once for \
+                 each schema, even if it was deleted with another",
+            );
+        }
         Ok(pass.positions())
     }
 
@@ -77,6 +92,11 @@ impl LatestPasses {
 impl LatestPass<'_> {
     fn note(&mut self, record: &ShownRecord<'_>) {
         let Some(key) = record.key else { return };
+        if self.passes.key_schemas.len() < 2 {
+            self.passes
+                .key_schemas
+                .extend(Framed::parse(key, None).ok().filter(Framed::is_deliberate).map(|it| it.schema));
+        }
         let (hash, found) =
             (self.passes.hashers.each_ref().map(|hasher| hasher.hash_one(key)), NewestRecord::of(record));
         if !self.hashes.contains(&hash[0]) {

@@ -3,15 +3,18 @@
 //! Invariant: a key is reported as absent or deleted only after every partition was searched.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
 use super::latest::NewestRecord;
 use super::partitioner::Partitioner;
 use super::position::LogPosition;
 use super::ranges::{RangePlan, RangeStart, read_all};
 use super::record::ShownRecord;
+use super::schema_loader::LoadedSchema;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{KafkaClient, PartitionName, ReadRange, TopicInterest, TopicReader, Visible};
-use ottla_schemas::Framed;
+use ottla_schemas::json::Json;
+use ottla_schemas::{Framed, SchemaType};
 
 const FIRST_WINDOW: Offset = 1000;
 
@@ -21,7 +24,13 @@ pub struct KeyForms {
     pub stored: BTreeSet<Vec<u8>>,
     /// Those that count only in a record whose key schema is named in a header.
     pub with_header: BTreeSet<Vec<u8>>,
+    pub json: JsonKeys,
 }
+
+/// Keys with a JSON Schema. Their bytes depend on the serializer's spacing and order of members, so they are compared
+/// as values.
+#[derive(Default)]
+pub struct JsonKeys(BTreeSet<String>);
 
 /// The outcome of a search.
 pub struct KeyLookup {
@@ -39,6 +48,7 @@ impl KeyLookup {
         topic: &str,
         key: &KeyForms,
         searches_all: bool,
+        warn: fn(&str),
     ) -> Result<KeyLookup, String> {
         let found = client.topic(topic).await?.ok_or_else(|| format!("topic {topic} does not exist"))?;
         let partition_count = found.partitions.len() as PartitionIndex;
@@ -47,7 +57,7 @@ impl KeyLookup {
             let chooses = |partitioner: &Partitioner| {
                 forms().any(|form| partitioner.partition(form, partition_count) == *partition)
             };
-            searches_all || Partitioner::ALL.iter().any(chooses)
+            searches_all || !key.json.0.is_empty() || Partitioner::ALL.iter().any(chooses)
         };
         let (mut searched, others): (Vec<_>, Vec<_>) = (0..partition_count).partition(is_likely);
         let mut newest = search(client, topic, key, &searched, None).await?;
@@ -55,6 +65,7 @@ impl KeyLookup {
             newest = search(client, topic, key, &others, newest).await?;
             searched = (0..partition_count).collect();
         }
+        stored_plan(topic, &searched, Visible::Committed).warn_of_hidden(client, warn).await?;
         Ok(KeyLookup {
             position: newest.map(|record| (record.partition, record.offset)),
             is_tombstone: newest.is_some_and(|record| record.is_tombstone),
@@ -68,6 +79,71 @@ impl KeyForms {
     fn matches(&self, record: &ShownRecord<'_>) -> bool {
         let has_header = || record.headers.iter().any(|header| header.key == Framed::HEADERS[0]);
         record.key.is_some_and(|key| self.stored.contains(key) || self.with_header.contains(key) && has_header())
+            || self.json.matches(record)
+    }
+}
+
+impl JsonKeys {
+    /// Adds a key that a person typed, if one of the topic's key `schemas` is a JSON Schema.
+    pub fn add(&mut self, schemas: &[Arc<LoadedSchema>], text: &str) {
+        if schemas.iter().any(|schema| schema.schema_type == SchemaType::Json)
+            && text.trim_start().starts_with(['{', '['])
+        {
+            self.0.extend(canonical(text));
+        }
+    }
+
+    /// Reads the whole topic, and returns the bytes with which it stores these keys.
+    pub async fn spellings(&self, client: &KafkaClient, topic: &str) -> Result<BTreeSet<Vec<u8>>, String> {
+        let mut found = BTreeSet::new();
+        if self.0.is_empty() {
+            return Ok(found);
+        }
+        let ranges = stored_plan(topic, &[], Visible::Everything).stored_ranges(client).await?;
+        let ranges =
+            ranges.into_iter().map(|(name, range)| (name, ReadRange { next: range.start, end: Some(range.end) }));
+        let keep = |_: &PartitionName, record: &ShownRecord<'_>| {
+            found.extend(record.key.filter(|_| self.matches(record)).map(<[u8]>::to_vec));
+        };
+        read_all(TopicReader::new(client, Visible::Everything, ranges.collect(), None), |_| (), keep).await?;
+        Ok(found)
+    }
+
+    fn matches(&self, record: &ShownRecord<'_>) -> bool {
+        let text = || {
+            let header = record.headers.iter().rfind(|header| header.key == Framed::HEADERS[0]);
+            let framed = Framed::parse(record.key?, header.and_then(|header| header.value.as_deref())).ok()?;
+            canonical(str::from_utf8(framed.open(SchemaType::Json).ok()?.1).ok()?)
+        };
+        !self.0.is_empty() && text().is_some_and(|text| self.0.contains(&text))
+    }
+}
+
+/// The same text for all spellings of a JSON value. Numbers keep their digits.
+fn canonical(text: &str) -> Option<String> {
+    fn sort(value: &mut Json) {
+        match value {
+            Json::Object(members) => {
+                members.sort_by(|(one, _), (other, _)| one.cmp(other));
+                members.iter_mut().for_each(|(_, member)| sort(member));
+            }
+            Json::Array(items) => items.iter_mut().for_each(sort),
+            _ => {}
+        }
+    }
+    let mut value = Json::parse(text).ok()?;
+    sort(&mut value);
+    Some(format!("{value:?}"))
+}
+
+/// All stored records of these partitions, or of all if there are none.
+fn stored_plan(topic: &str, partitions: &[PartitionIndex], visible: Visible) -> RangePlan {
+    RangePlan {
+        topics: TopicInterest::Listed([topic.to_owned()].into()),
+        partitions: partitions.to_vec(),
+        from: RangeStart::At(LogPosition::Start),
+        until: Some(LogPosition::End),
+        visible,
     }
 }
 
@@ -79,13 +155,7 @@ async fn search(
     partitions: &[PartitionIndex],
     known: Option<NewestRecord>,
 ) -> Result<Option<NewestRecord>, String> {
-    let plan = RangePlan {
-        topics: TopicInterest::Listed([topic.to_owned()].into()),
-        partitions: partitions.to_vec(),
-        from: RangeStart::At(LogPosition::Start),
-        until: Some(LogPosition::End),
-        visible: Visible::Committed,
-    };
+    let plan = stored_plan(topic, partitions, Visible::Committed);
     let (mut unread, mut window, mut last) = (plan.stored_ranges(client).await?, FIRST_WINDOW, BTreeMap::new());
     while !unread.is_empty() {
         let mut windows = BTreeMap::new();

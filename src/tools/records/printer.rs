@@ -144,8 +144,12 @@ impl RecordPrinter {
                 _ => {}
             }
         }
-        let [key, value] = KeyOrValue::BOTH
-            .map(|part| if view.decodes[part as usize] { view.bytes(record, part) } else { record.part(part) });
+        // A null has the column of a schema ID too.
+        let null = self.id_separator.as_ref().map(|separator| format!("{0}{separator}{0}", layout.null));
+        let [key, value] = KeyOrValue::BOTH.map(|part| match view.decodes[part as usize] {
+            true => view.bytes(record, part).or(null.as_deref().map(str::as_bytes)),
+            false => record.part(part),
+        });
         layout.write(&mut self.buffer, &ShownRecord { key, value, ..*record })
     }
 

@@ -17,6 +17,7 @@ pub type StoredRanges = BTreeMap<PartitionName, Range<Offset>>;
 type RangeMarks = BTreeMap<PartitionName, Offset>;
 
 /// What a consumer without a group reads.
+#[derive(Clone)]
 pub struct RangePlan {
     pub topics: TopicInterest,
     /// Empty: all, and without `until` also those that are added later.
@@ -59,6 +60,27 @@ impl RangePlan {
             !range.is_empty()
         });
         Ok(ranges)
+    }
+
+    /// Warns if an open transaction hides records from a plan that reads committed records to the end.
+    pub(super) async fn warn_of_hidden(&self, client: &KafkaClient, warn: fn(&str)) -> Result<(), String> {
+        if !matches!(self.visible, Visible::Committed) || self.until != Some(LogPosition::End) {
+            return Ok(());
+        }
+        // The high watermarks are read first, so that records written between the two requests raise no warning.
+        let (names, all) =
+            (self.partition_names(client).await?, RangePlan { visible: Visible::Everything, ..self.clone() });
+        let ends = all.offsets_at(client, names.iter(), END).await?;
+        let stable = self.offsets_at(client, ends.keys(), END).await?;
+        let mut hidden = stable.iter().filter(|(name, offset)| **offset < ends[*name]);
+        if let Some((PartitionName { topic, partition }, offset)) = hidden.next() {
+            let (count, first) = (counted(1 + hidden.count(), "partition"), format!("{topic}-{partition}"));
+            warn(&format!(
+                "the result may be out of date: an open transaction hides the newest records of {count}, such as \
+                 {first} from offset {offset}. See `ottla transactions`"
+            ));
+        }
+        Ok(())
     }
 
     async fn ranges(&self, client: &KafkaClient) -> Result<StoredRanges, String> {

@@ -31,6 +31,8 @@ pub struct LoadedSchema {
     pub parsed: ParsedSchema,
     /// The version in its subject, if it was looked up by subject.
     pub version: Option<u64>,
+    /// The result of [`check_rules`].
+    pub(super) rules: Result<(), String>,
     codec: RecordCodec,
     /// The top-level Protobuf messages, with their indexes.
     messages: Vec<(String, Vec<i32>)>,
@@ -122,7 +124,8 @@ impl SchemaLoader {
             ParsedSchema::parse(schema_type, text, &referenced, Strictness::Stored, budget).map_err(unusable)?;
         let codec = parsed.codec(budget).map_err(unusable)?;
         let messages = parsed.message_types().into_iter().filter(|(_, indexes)| indexes.len() == 1).collect();
-        Ok(Arc::new(LoadedSchema { id, schema_type, parsed, version: found["version"].as_u64(), codec, messages }))
+        let (version, rules) = (found["version"].as_u64(), check_rules(found));
+        Ok(Arc::new(LoadedSchema { id, schema_type, parsed, version, rules, codec, messages }))
     }
 
     /// The names and texts of the schemas that `root` refers to, each after those that it needs.
@@ -152,6 +155,20 @@ impl SchemaLoader {
 pub fn id_in(response: &Value) -> Result<SchemaRef, SchemaLoadFailure> {
     let id = response["id"].as_i64().and_then(|id| i32::try_from(id).ok());
     id.map(SchemaRef::Id).ok_or_else(|| SchemaLoadFailure::Registry("the registry's response has no schema ID".into()))
+}
+
+/// Fails if the schema in a registry's response has a rule that transforms records when they are written. Without an
+/// `ENCRYPT` rule, for example, sensitive fields would be stored in clear text.
+pub fn check_rules(response: &Value) -> Result<(), String> {
+    let lists = ["domainRules", "encodingRules"].into_iter().filter_map(|list| response["ruleSet"][list].as_array());
+    let is_write = |rule: &Value| rule["mode"].as_str().is_none_or(|mode| mode.starts_with("WRITE"));
+    match lists.flatten().find(|rule| rule["kind"] != "CONDITION" && rule["disabled"] != true && is_write(rule)) {
+        None => Ok(()),
+        Some(rule) => Err(format!(
+            "the schema has the rule {} of type {}, which Ottla cannot apply. Use a client that executes rules",
+            rule["name"], rule["type"]
+        )),
+    }
 }
 
 impl LoadedSchema {
