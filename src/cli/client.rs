@@ -72,11 +72,12 @@ impl ClientArgs {
         self.properties.get_or_init(|| self.read_properties()).as_ref().map_err(String::clone)
     }
 
-    /// Takes `file` as the client properties file if it names a cluster or a registry, and no flag names another file.
-    pub(super) fn adopt(&self, file: &Path) -> bool {
+    /// Takes `file` as the client properties file if it names a cluster, or a registry that `may_suffice`, and no flag
+    /// names another file.
+    pub(super) fn adopt(&self, file: &Path, may_suffice: bool) -> bool {
         let is_free = self.command_config.is_none() && self.profile.is_none();
         let read = is_free.then(|| ClientProperties::read(Some(file), &[]).ok()).flatten();
-        read.filter(ClientProperties::selects_cluster)
+        read.filter(|it| if may_suffice { it.selects_cluster() } else { it.get("bootstrap.servers").is_some() })
             .is_some_and(|properties| self.properties.set(properties.with_librdkafka_keys()).is_ok())
     }
 

@@ -41,7 +41,13 @@ impl WatchedClient {
         let found = self.client.env().timeout(LOOKUP_TIMEOUT, self.client.refusals()).await.and_then(Result::ok);
         // The newest is first.
         match found.iter().flat_map(|found| &found.refusals).find(|row| self.is_about(denial, row)) {
-            Some(row) => std::iter::once(format!("{}.", row.reason)).chain(remedy_lines(row)).collect(),
+            Some(row) => {
+                // A request for a producer ID names no topic, so the broker's remedy guesses one from earlier requests.
+                let is_guess = row.resource_type == "CLUSTER"
+                    && row.remedies.iter().flat_map(|it| &it.commands).any(|it| it.contains("--topic"));
+                let remedies = if is_guess { Vec::new() } else { remedy_lines(row) };
+                std::iter::once(format!("{}.", row.reason)).chain(remedies).collect()
+            }
             None => {
                 let principal = self.principal.as_deref().unwrap_or("this client's principal");
                 vec![format!("Check the ACLs of {principal}: {denial}.")]

@@ -180,12 +180,12 @@ impl FaultyRequests {
     }
 }
 
-/// Prints a leader, one fault, or the nodes and all faults.
 fn delay_ms(text: &str) -> Result<u32, &'static str> {
     let ms = text.parse().ok().or_else(|| parse_span_ms(text)?.try_into().ok());
     ms.ok_or("expected milliseconds, or a duration such as 2s")
 }
 
+/// Prints a leader, one fault, or the nodes and all faults.
 fn print(answer: &Value) {
     if let Some(leader) = answer.get("leader") {
         return print_line(format!("Node {leader} is the leader."));

@@ -5,6 +5,7 @@
 //! secret.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
@@ -28,6 +29,7 @@ const URL_KEY: &str = "schema.registry.url";
 const PREFIX: &str = "schema.registry.";
 /// How long a command that also works without schemas waits for them.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
+const IDENTITY_TIMEOUT: Duration = Duration::from_secs(2);
 /// Longer than a registry waits for its topic, so that its reason arrives.
 const TIMEOUT: Duration = Duration::from_secs(60);
 
@@ -115,25 +117,34 @@ impl RecordRegistryArgs {
 /// The built-in registry of the client's cluster.
 async fn discover(client: &KafkaClient, properties: &ClientProperties) -> Result<Option<RemoteRegistry>, String> {
     let is_encrypted = properties.get("security.protocol").is_some_and(|name| name.to_uppercase().ends_with("SSL"));
-    let Some(url) = built_in_registry(client, is_encrypted).await else { return Ok(None) };
+    let Some((url, cluster_id)) = built_in_registry(client, is_encrypted).await else { return Ok(None) };
     // Nobody has asked for the credentials of a TLS profile to be sent in the clear.
-    match is_encrypted && url.starts_with("http:") {
-        true => registry_of(client.env(), &url, &BTreeMap::new()).map(Some),
-        false => registry_by(client.env(), &url, properties).map(Some),
-    }
+    let registry = match is_encrypted && url.starts_with("http:") {
+        true => registry_of(client.env(), &url, &BTreeMap::new())?,
+        false => registry_by(client.env(), &url, properties)?,
+    };
+    // If a broker's port is forwarded, as from a container, the registry's port may belong to another cluster.
+    let serves = client.env().timeout(IDENTITY_TIMEOUT, registry.cluster_id()).await.flatten();
+    Ok(serves.is_none_or(|id| id == cluster_id).then_some(registry))
 }
 
-/// The URL of the registry of an Ottla broker, if the client may read the broker's settings.
-async fn built_in_registry(client: &KafkaClient, is_encrypted: bool) -> Option<String> {
+/// The URL of the registry of an Ottla broker and the ID of its cluster, if the client may read the broker's settings.
+async fn built_in_registry(client: &KafkaClient, is_encrypted: bool) -> Option<(String, String)> {
     client.may_on_cluster(Operation::DescribeConfigs).await.ok()?.then_some(())?;
-    for broker in client.describe_cluster().await.ok()?.brokers.into_iter().take(5) {
+    let cluster = client.describe_cluster().await.ok()?;
+    for broker in cluster.brokers.into_iter().take(5) {
         let settings = client.describe_configs(&ConfigResource::Broker(broker.id)).await.ok()??;
         let listener = settings.into_iter().find(|setting| setting.effective.name == "ottla.registry.listener")?;
         let Some(address) = listener.effective.value.as_deref().and_then(HttpAddress::parse) else { continue };
         let scheme = if address.is_encrypted.unwrap_or(is_encrypted) { "https" } else { "http" };
-        // Not the listener's own host, which may be a loopback address of another machine.
-        let host = if broker.host.contains(':') { format!("[{}]", broker.host) } else { broker.host };
-        return Some(format!("{scheme}://{host}:{}", address.port));
+        // The listener's own host may be a loopback address of another machine. It is needed only if the broker is
+        // reached on loopback, where a registry that is bound to one other address does not listen.
+        let ip = |host: &str| host.parse::<IpAddr>().ok();
+        let is_elsewhere = ip(&broker.host).is_some_and(|ip| ip.is_loopback())
+            && ip(&address.host).is_some_and(|ip| !ip.is_unspecified());
+        let host = if is_elsewhere { address.host } else { broker.host };
+        let host = if host.contains(':') { format!("[{host}]") } else { host };
+        return Some((format!("{scheme}://{host}:{}", address.port), cluster.id));
     }
     None
 }
@@ -232,8 +243,14 @@ impl RegistryAccessArgs {
     async fn of_profile(&self, env: &Env, falls_back: bool) -> Result<Option<RemoteRegistry>, String> {
         let (properties, has_brokers) = (self.client.properties()?, !self.client.bootstrap_server.is_empty());
         if self.url.is_some() || properties.get(URL_KEY).is_some() {
+            if has_brokers && self.url.is_none() {
+                return Err(properties.blame(&format!(
+                    "{URL_KEY} and --bootstrap-server may select different registries. Omit --bootstrap-server, or \
+                     specify the registry with --url"
+                )));
+            }
             if has_brokers {
-                warn(&format!("--bootstrap-server has no effect, because --url or {URL_KEY} selects the registry"));
+                warn("--bootstrap-server has no effect, because --url selects the registry");
             }
             let registry = properties.get(URL_KEY).map(|url| registry_by(env, url, properties)).transpose();
             // A mistake about another registry does not concern this command.

@@ -40,7 +40,7 @@ pub(super) struct RestoreTopic {
     topic: String,
 
     #[command(flatten)]
-    pub client: ClientArgs,
+    client: ClientArgs,
 
     /// Restore the topic under this name.
     #[arg(long = "as", value_name = "NEW_NAME")]

@@ -3,6 +3,7 @@
 use std::path::Path;
 
 use clap::Args;
+use clap::builder::NonEmptyStringValueParser;
 use serde_json::{Value, json};
 
 use super::output::confirm;
@@ -22,6 +23,7 @@ const LEVELS: [&str; 7] =
 #[derive(Args)]
 pub(super) struct DeleteSchemaArgs {
     /// The subject, such as orders-value.
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     subject: String,
 
     /// The version to delete [default: all versions]
@@ -41,6 +43,7 @@ pub(super) struct DeleteSchemaArgs {
 #[derive(Args)]
 pub(super) struct CompatibilityArgs {
     /// The subject [default: the registry's default level]
+    #[arg(value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
 
     /// Set the level.
@@ -113,7 +116,8 @@ pub(super) async fn with_imports(
                 registry.look_up(&name, &import).await
             }
             Err(failure) if failure.is_not_found() => {
-                let why = format!("this content is not registered as subject {name}; register it, or use --reference");
+                let why =
+                    format!("this schema is not registered under subject {name}; register it, or use --reference");
                 return Err(blame(SchemasFailure(1, why)));
             }
             found => found,

@@ -16,9 +16,10 @@ use super::topic_verbs::find_all;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::{counted, printable};
 use ottla_client::{
-    ClientError, ConfigChange, ConfigResource, KafkaClient, NewPartitions, TopicDescription, TopicInterest, TopicPlan,
-    Visible,
+    ClientError, ConfigChange, ConfigResource, KafkaClient, NewPartitions, PartitionName, TopicDescription,
+    TopicInterest, TopicPlan, Visible,
 };
+use ottla_tools::groups::log_ends;
 use ottla_tools::records::{LogPosition, RangePlan, RangeStart};
 
 /// Create topics.
@@ -196,13 +197,16 @@ impl TopicChange<'_> {
     }
 
     pub(super) async fn delete_records(&self, args: &DeleteRecordsArgs) -> Result<(), String> {
+        let topics = find_all(self.client, &args.topics).await?;
+        let before = LogPosition::parse(&args.before, self.client.env().wall_ms())?;
+        for topic in &topics {
+            self.check_deletable(topic, &args.partition, before).await?;
+        }
         let plan = RangePlan {
-            topics: TopicInterest::Listed(
-                find_all(self.client, &args.topics).await?.into_iter().map(|it| it.name).collect(),
-            ),
+            topics: TopicInterest::Listed(topics.into_iter().map(|it| it.name).collect()),
             partitions: args.partition.clone(),
             from: RangeStart::At(LogPosition::Start),
-            until: Some(LogPosition::parse(&args.before, self.client.env().wall_ms())?),
+            until: Some(before),
             visible: Visible::Everything,
         };
         let ranges = plan.stored_ranges(self.client).await?;
@@ -238,6 +242,31 @@ impl TopicChange<'_> {
         });
         self.report(&sentence, &json!({"applied": !args.dry_run, "partitions": Vec::from_iter(partitions)}));
         Ok(())
+    }
+
+    /// Rejects an offset beyond the end, which is more likely a timestamp than a request to delete everything.
+    async fn check_deletable(
+        &self,
+        topic: &TopicDescription,
+        chosen: &[i32],
+        before: LogPosition,
+    ) -> Result<(), String> {
+        // Without DescribeConfigs, the broker still enforces the policy.
+        let settings = configs_of(self.client, &ConfigResource::Topic(topic.name.clone())).await.unwrap_or_default();
+        let policy = settings.iter().find(|it| it.effective.name == "cleanup.policy");
+        if policy.and_then(|it| it.effective.value.as_deref()).is_some_and(|policy| !policy.contains("delete")) {
+            return Err(format!("cannot delete records from topic {}: cleanup.policy must include delete", topic.name));
+        }
+        let LogPosition::Offset(offset) = before else { return Ok(()) };
+        let indexes = topic.partitions.iter().map(|it| it.index).filter(|it| chosen.is_empty() || chosen.contains(it));
+        let names = Vec::from_iter(indexes.map(|index| PartitionName::new(&topic.name, index)));
+        match log_ends(self.client, &names).await?.into_iter().find(|(_, end)| *end < offset) {
+            None => Ok(()),
+            Some((PartitionName { topic, partition }, end)) => Err(format!(
+                "--before {offset}: partition {topic}-{partition} ends at offset {end}, so nothing was deleted. Use \
+                 --partition to select partitions, `end` to delete all records, or @{offset} for a time in milliseconds"
+            )),
+        }
     }
 
     fn report(&self, sentence: &str, value: &Value) {

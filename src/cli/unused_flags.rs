@@ -56,14 +56,16 @@ pub(super) fn settle_broker_flags(cli: &Cli) {
         Some(Command::Redrive(redrive)) => Some(&redrive.client),
         Some(Command::Schemas(schemas)) => Some(&schemas.access.client),
         Some(Command::Doctor(doctor)) => Some(&doctor.client),
-        Some(Command::RestoreTopic(restore)) if !restore.needs_settings() => Some(&restore.client),
+        Some(Command::RestoreTopic(restore)) if !restore.needs_settings() => None,
         Some(Command::Verify(verify)) if !verify.needs_settings() => None,
         Some(Command::Dump(dump)) if !dump.needs_settings() => None,
         Some(Command::Storage(storage)) if !storage.needs_settings() => None,
         Some(Command::Docs { .. } | Command::Text { .. } | Command::Completion(_) | Command::Restore(_)) => None,
         _ => return,
     };
-    let is_adopted = client.zip(cli.config.as_deref()).is_some_and(|(client, file)| client.adopt(file));
+    let is_adopted = client
+        .zip(cli.config.as_deref())
+        .is_some_and(|(client, file)| client.adopt(file, matches!(cli.command, Some(Command::Schemas(_)))));
     let advice = if client.is_some() { "; to select a cluster, use --profile or --command-config" } else { "" };
     let flags = [
         ("--config", cli.config.is_some() && !is_adopted),

@@ -37,7 +37,7 @@ ARGUMENTS = {
     "backup": "copy", "import": "missing", "export": "missing", "storage format": "-t AAAAAAAAAAAAAAAAAAAAAQ",
     "storage feature-dependencies": "-f metadata.version=7",
 }
-# The values with which flags are tried. Every other flag gets the value `missing`.
+# The values with which flags are tried. Every other flag gets a name that no other command has created.
 VALUES = {"--bootstrap-server": "missing:port", "--data-dir": "/dev/null/missing", "--timeout": "0"}
 # These take effect only in a state that this test does not set up: an encrypted topic, a second cluster, a registry
 # that requires authentication, or the data of a KRaft node.
@@ -124,7 +124,8 @@ def test_every_client_honours_the_profile(site: Site) -> None:
         words = command.words(site.bootstrap)
         ways = {"--profile": [*words, "--profile", profile], "--profile first": ["--profile", profile, *words],
                 "-B": [*words, "-B", "ADDRESS"], "OTTLA_PROFILE": words}
-        if "--config" in command.shared:
+        # In `topics`, --config is a topic setting, and `restore-topic` reads a broker's keys from it.
+        if "--config" in command.shared and words[0] not in ("topics", "restore-topic"):
             ways["--config"] = [*words, "--config", profile]
         for way, line in ways.items():
             with socket.create_server(("127.0.0.1", 0)) as listener:
@@ -155,7 +156,7 @@ def test_no_shared_flag_is_silently_ignored(site: Site) -> None:
         plain = _run(site, words, **variables)
         assert "Usage:" not in plain[2], f"add the required arguments of `{command.name}` to ARGUMENTS"
         for flag in sorted(command.shared - set(words)):
-            value = [VALUES.get(flag, "missing")] if command.flags[flag] else []
+            value = [VALUES.get(flag, "missing-" + command.name.replace(" ", "-"))] if command.flags[flag] else []
             _, out, err = outcome = _run(site, [*words, flag, *value], **variables)
             if (flag in err and flag not in plain[2]) or UNCHECKED.fullmatch(f"{command.name} {flag}"):
                 continue

@@ -65,22 +65,25 @@ def test_delete_records(work: Path) -> None:
         everything = "0-1 0-2 0-3 1-1 1-2 1-3"
         assert left_after("--before", "end", code=1) == left_after("--before", "end", "--dry-run") == everything
         assert left_after("--before", "soon", "--yes", code=2) == left_after("--yes", code=2) == everything
+        assert left_after("--before", "1577836800000", "--yes", code=1) == everything
         assert left_after("--before", "2020-01-02 00:00:00", "--yes") == "0-2 0-3 1-2 1-3"
         assert left_after("--before", "2", "--partition", "1", "--yes") == "0-2 0-3 1-3"
         assert left_after("--before", "end", "--yes") == "" and ends(site, "t") == [3, 3]
         site.ottla("topics", "create", "keyed", "-c", "cleanup.policy=compact")
         site.ottla("produce", "keyed", "--key", "k", given=b"v")
-        assert "cleanup.policy" in site.ottla("topics", "delete-records", "keyed", "--before", "end", "-y", code=1)
+        assert "cleanup.policy" in site.ottla("topics", "delete-records", "keyed", "--before", "end", "--dry-run",
+                                              code=1)
 
 
 def test_a_denial_is_explained(work: Path) -> None:
     with Site(work, secured=True) as site:
         site.ottla("produce", "payments", given=b"v")
-        for line, user, reason in (("consume payments", "nobody", "Describe"), ("produce payments", "reader", "Write"),
+        for line, user, reason in (("consume payments", "nobody", "Describe"),
                                    ("topics delete payments -y", "reader", "Delete"),
                                    ("groups describe billing", "nobody", "billing"), ("acls", "nobody", "Describe")):
             explanation = site.ottla(*line.split(), user=user, given=b"v", code=1).split("\n", 1)[1]
             assert reason in explanation and f"ottla acls add --principal User:{user}" in explanation, explanation
+        assert "No ACL grants User:reader Write" in site.ottla("produce", "payments", user="reader", given=b"v", code=1)
         assert site.ottla("consume", "missing", user="reader", code=1).count("\n") == 1
         assert "ottla acls" not in site.ottla("kafka-console-consumer", "--topic", "payments", user="nobody", code=1)
 

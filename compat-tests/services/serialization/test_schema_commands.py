@@ -62,3 +62,12 @@ def test_config_selects_the_cluster(shop: Shop, tmp_path: Path) -> None:
         assert str(other) in shop.ottla(*words, "--config", other, code=2).err
         assert "--config is a broker option" in shop.ottla(*words, "--config", server).err
         assert shop.ottla(*words, "--config", shop.site.client_properties(), profile=other).err == ""
+
+
+def test_changes_go_only_to_the_intended_registry(shop: Shop, tmp_path: Path) -> None:
+    shop.ottla("schemas", "compatibility", "", "--set", "NONE", code=2)
+    profile = tmp_path / "production.properties"
+    profile.write_text(f"schema.registry.url={shop.site.url('registry')}\n")
+    said = shop.ottla("schemas", "compatibility", "--set", "NONE", "-B", "127.0.0.1:1", profile=profile, code=1).err
+    assert "may select different registries" in said
+    assert shop.ottla("schemas", "compatibility").out == "BACKWARD\n"
