@@ -3,8 +3,16 @@
 use ottla_web::WebResponse;
 
 const FILES: [(&str, &str, &str); 3] = [
-    ("console.css", "text/css; charset=utf-8", include_str!("assets/console.css")),
-    ("console.js", "text/javascript; charset=utf-8", include_str!("assets/console.js")),
+    (
+        "console.css",
+        "text/css; charset=utf-8",
+        concat!(include_str!("assets/console.css"), include_str!("assets/charts.css")),
+    ),
+    (
+        "console.js",
+        "text/javascript; charset=utf-8",
+        concat!(include_str!("assets/console.js"), include_str!("assets/charts.js")),
+    ),
     ("icon.svg", "image/svg+xml", include_str!("assets/icon.svg")),
 ];
 

@@ -52,5 +52,6 @@ pub use finding::{FoundSchema, WantedSchema};
 pub use follower::RegistryParts;
 pub use ottla_schemas::{Framed, SchemaRef};
 pub use registry::{RegistryFigures, SchemaRegistry};
+pub use routes::RegistryRequest;
 pub use snapshot::RegistrySnapshot;
 pub use worker::SchemaWorker;

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures_util::{FutureExt, Stream, StreamExt, stream};
+use serde::de::DeserializeOwned;
 use serde_json::json;
 
 use crate::call::{RegistryCall, RegistryDecision, json};
@@ -21,7 +22,7 @@ use crate::{changes, errors, reads};
 use ottla_base::env::BoxFuture;
 use ottla_schemas::SchemaType;
 use ottla_web::Operation::{self, AlterConfigs, Delete, Describe, DescribeConfigs, Read, Write};
-use ottla_web::{ServedRequest, WebError, WebResponse, WebRoute, WebService, route};
+use ottla_web::{Caller, ServedRequest, WebError, WebResponse, WebRoute, WebService, route};
 
 const TYPES: [&str; 3] =
     ["application/vnd.schemaregistry.v1+json", "application/vnd.schemaregistry+json", "application/json"];
@@ -31,6 +32,14 @@ const VERSION: &str = "8.3.1";
 
 type Answering = fn(&RegistryCall, &RegistryState, &mut SchemaWorker) -> Result<Vec<u8>, WebError>;
 type Changing = fn(&RegistryCall, &RegistryState) -> Result<RegistryDecision<Vec<u8>>, WebError>;
+
+/// A request to one of the registry's routes, without its body.
+#[derive(Clone, Copy)]
+pub struct RegistryRequest<'a> {
+    pub method: &'a str,
+    pub path: &'a [&'a str],
+    pub query: &'a str,
+}
 
 #[derive(Clone, Copy)]
 enum Handling {
@@ -123,13 +132,7 @@ impl WebService for SchemaRegistry {
             if found.path == "/schemas" {
                 return Ok(WebResponse::stream(content_type, registry.schema_stream(call).await?));
             }
-            let change =
-                matches!(found.handler.1, Change(_)).then(|| (call.subject.clone(), call.query.flag("permanent")));
-            let body = registry.handle(found.handler.1, call).await?;
-            if let Some((subject, permanent)) = change {
-                let (principal, path) = (request.caller.name(), request.path.join("/"));
-                tracing::info!(?principal, ?subject, ?path, permanent, "schema registry changed: {}", found.method);
-            }
+            let body = registry.handle_logged(found, (&request.caller, &request.path), call).await?;
             Ok(if body.is_empty() { WebResponse::empty(204) } else { WebResponse::new(200, content_type, body) })
         })
     }
@@ -140,6 +143,40 @@ impl WebService for SchemaRegistry {
 }
 
 impl SchemaRegistry {
+    /// Serves a request from inside this process, with the caller's permissions, as the HTTP API would.
+    pub async fn send<T: DeserializeOwned>(
+        &self,
+        caller: &Caller,
+        RegistryRequest { method, path, query }: RegistryRequest<'_>,
+        body: Option<&serde_json::Value>,
+    ) -> Result<T, WebError> {
+        let path: Vec<String> = path.iter().map(|segment| (*segment).to_owned()).collect();
+        let (found, parameters) = ottla_web::route_of(ROUTES, method, &path)?;
+        let rights = SubjectRights(Some(caller.clone()));
+        let mut call = call_of(found, parameters, (None, ottla_web::WebQuery::parse(query)), rights);
+        call.demand()?;
+        call.body = body.map(json).unwrap_or_default().into();
+        self.check_size(&call.body)?;
+        let _memory = caller.memory().reserve(schema_cost(&call.body)).await?;
+        let response = Box::pin(self.on_behalf_of(caller).handle_logged(found, (caller, &path), call)).await?;
+        serde_json::from_slice(&response).map_err(|why| WebError::new(500, why.to_string()))
+    }
+
+    async fn handle_logged(
+        &self,
+        found: &RegistryRoute,
+        (caller, path): (&Caller, &[String]),
+        call: RegistryCall,
+    ) -> Result<Vec<u8>, WebError> {
+        let change = matches!(found.handler.1, Change(_)).then(|| (call.subject.clone(), call.query.flag("permanent")));
+        let body = self.handle(found.handler.1, call).await?;
+        if let Some((subject, permanent)) = change {
+            let (principal, path) = (caller.name(), path.join("/"));
+            tracing::info!(?principal, ?subject, ?path, permanent, "schema registry changed: {}", found.method);
+        }
+        Ok(body)
+    }
+
     async fn handle(&self, handling: Handling, call: RegistryCall) -> Result<Vec<u8>, WebError> {
         let (freshness, reading) = match handling {
             Fixed(answer) => return Ok(json(&answer(&self.0.follower.parts.cluster_id))),
@@ -191,6 +228,15 @@ pub(crate) fn reading_route(
         return Err(WebError::new(404, "HTTP 404 Not Found"));
     };
     Ok((call_of(found, parameters, (None, ottla_web::WebQuery::parse(query)), rights), reading))
+}
+
+/// True if `rights` include the permission that a route demands. Not for the audit log.
+pub(crate) fn is_allowed(method: &str, path: &[&str], rights: SubjectRights) -> bool {
+    let path: Vec<String> = path.iter().map(|segment| (*segment).to_owned()).collect();
+    ottla_web::route_of(ROUTES, method, &path).is_ok_and(|(found, parameters)| {
+        let call = call_of(found, parameters, (None, ottla_web::WebQuery::default()), rights);
+        call.operation.is_none_or(|operation| call.rights.allow(operation, &call.subject))
+    })
 }
 
 /// Decides a registration, and makes its answer.

@@ -11,7 +11,7 @@ use crate::SchemaRef;
 use crate::finding::FoundSchema;
 use crate::reads::{find_id, readable};
 use crate::registry::{Freshness, SchemaRegistry};
-use crate::routes::reading_route;
+use crate::routes::{is_allowed, reading_route};
 use crate::state::RegistryState;
 use crate::subject::{self, SubjectRights};
 use crate::worker::SchemaWorker;
@@ -62,8 +62,12 @@ impl RegistrySnapshot {
 
     /// True if the caller has the right that `GET /path` demands. Not for the audit log.
     pub fn allows(&self, path: &[&str]) -> bool {
-        reading_route(path, "", self.rights.clone())
-            .is_ok_and(|(call, _)| call.operation.is_none_or(|operation| call.rights.allow(operation, &call.subject)))
+        self.allows_to("GET", path)
+    }
+
+    /// As [`RegistrySnapshot::allows`], for any method.
+    pub fn allows_to(&self, method: &str, path: &[&str]) -> bool {
+        is_allowed(method, path, self.rights.clone())
     }
 
     /// The schema that a record names. The subject only picks the context.

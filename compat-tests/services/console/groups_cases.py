@@ -43,7 +43,7 @@ def test_groups_shown() -> None:
                             ("shown-connect", "Kafka Connect cluster has 1 worker")):
             tab.go(group_page(group))
             tab.shows(text)
-        tab.go("topics/shown-orders/activity")
+        tab.go("topics/shown-orders/consumers")
         expect(tab.page.get_by_role("region", name="Consumer groups")).to_contain_text("shown-new")
         with tab.refused(404):
             tab.go(group_page(MARKUP))

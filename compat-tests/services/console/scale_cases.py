@@ -156,7 +156,7 @@ def test_lists_on_a_large_node(work: Path, report: Report) -> None:
         for path, expected in {
             "/": "Nodes up", "/topics": topics[0], "/groups": f"{GROUPS:,} groups", "/clients": "client-0",
             "/refusals": "User:nobody", "/transactions": "unended", "/dead-letters": ".dlq", "/acls": topics[0],
-            "/schemas": f"{topics[0]}-value", f"/topics/{topics[0]}/activity": "group-000000",
+            "/schemas": f"{topics[0]}-value", f"/topics/{topics[0]}/consumers": "group-000000",
         }.items():
             measure("page-" + (path.rpartition("/")[2] or "overview"), partial(page, console, path), expected)
         for command, expected in {"groups": f"group-{GROUPS - 1:06}", "topics": topics[-1], "status": "1"}.items():

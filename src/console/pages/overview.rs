@@ -4,10 +4,10 @@ use futures_util::future::join3;
 use maud::{Markup, html};
 
 use super::{PageRoutes, overview_tables, tier_parts};
-use crate::kit::charts::{Curve, chart};
+use crate::kit::charts::{Curve, TimeAxis, ValueAxis, chart};
 use crate::kit::parts::{Tone, banner, command, name, none, stat};
 use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
-use ottla_admin::nodes::HistoryPoint;
+use ottla_admin::nodes::{HISTORY_STEP_MS, HistoryPoint};
 use ottla_base::phrases::{byte_size, counted, grouped, shell_word};
 use ottla_client::facts::{ClusterGrade, ClusterProblem, ClusterStatus, NodeStanding, ProblemSubject, StatusSource};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
@@ -98,7 +98,7 @@ fn figures(visit: &Visit, status: &ClusterStatus) -> Markup {
     html! {
         div.stats {
             (stat("Nodes up", format!("{up} of {}", status.nodes.len()), leader.unwrap_or_default()))
-            (stat("Topics", topics, counted(status.partitions, "partition")))
+            (stat("Topics", topics, counted(status.partitions, "partition") + ", excluding internal topics"))
             @if status.source == StatusSource::Facts {
                 (flow("Produced", |now| now.bytes_in, |now| now.records_in))
                 (flow("Consumed", |now| now.bytes_out, |now| now.records_out))
@@ -142,7 +142,7 @@ fn first_steps(visit: &Visit, status: &ClusterStatus) -> Markup {
                 }
                 li {
                     h3 { "Consume it" }
-                    p { "On the topic's Messages tab, or from the command line:" }
+                    p { "On the topic's Records tab, or from the command line:" }
                     (command(&format!("ottla consume orders --from-beginning{flag}")))
                 }
             }
@@ -153,18 +153,21 @@ fn first_steps(visit: &Visit, status: &ClusterStatus) -> Markup {
 /// Nothing until two points make a line.
 fn graphs(history: &[HistoryPoint]) -> Markup {
     let [first, .., last] = history else { return html! {} };
-    let graph = |title, unit: fn(f64) -> String, values: &[(&str, HistoryValue)]| {
+    let time = TimeAxis { during: first.at_ms..last.at_ms, step_ms: HISTORY_STEP_MS };
+    let graph = |title, axis: ValueAxis, values: &[(&str, HistoryValue)]| {
         let points = |value: HistoryValue| history.iter().map(|point| (point.at_ms, value(point).into())).collect();
         let curves: Vec<_> = values.iter().map(|(name, value)| Curve { name, points: points(*value) }).collect();
-        chart(title, first.at_ms..last.at_ms, &curves, unit)
+        chart(title, &time, &curves, axis)
     };
-    let per_second = |value| rate(value) + "/s";
+    let bytes = ValueAxis { unit: bytes_per_second, base: 1024.0 };
+    let per_second = ValueAxis { unit: |value| rate(value) + "/s", base: 1000.0 };
+    let milliseconds = ValueAxis { unit: |ms| rate(ms) + " ms", base: 1000.0 };
     let latency: [(&str, HistoryValue); 3] =
         [("p99", |it| it.produce_p99_ms), ("median", |it| it.produce_p50_ms), ("sync p99", |it| it.sync_p99_ms)];
     html! {
-        (graph("Throughput", bytes_per_second, &[("in", |it| it.bytes_in), ("out", |it| it.bytes_out)]))
+        (graph("Throughput", bytes, &[("in", |it| it.bytes_in), ("out", |it| it.bytes_out)]))
         (graph("Records", per_second, &[("in", |it| it.records_in), ("out", |it| it.records_out)]))
-        (graph("Produce latency", |ms| rate(ms) + " ms", &latency))
+        (graph("Produce latency", milliseconds, &latency))
         (graph("Requests", per_second, &[("all", |it| it.requests), ("errors", |it| it.errors)]))
     }
 }

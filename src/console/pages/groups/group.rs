@@ -3,11 +3,14 @@
 use maud::{Markup, html};
 
 use super::cells::{action_link, named_report, state_badge, trend_badge};
+use crate::kit::charts::{Curve, TimeAxis, ValueAxis, chart};
 use crate::kit::parts::{Tone, badge, banner, empty, moment, name, none, stat};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
 use crate::pages::transactions;
-use ottla_admin::groups::{GroupOverview, Rebalance};
+use ottla_admin::groups::{GroupOverview, LAG_HISTORY_STEP_MS, Rebalance};
+use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{counted, grouped, time_span};
+use ottla_client::facts::lag_history;
 use ottla_security::acl::{Operation, ResourceType};
 use ottla_tools::groups::{GroupFinding, GroupHealth, GroupReport, rebalance_details, type_name};
 
@@ -19,6 +22,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     } else {
         transactions::holding(&visit, &topics).await
     };
+    // A coordinator of an earlier version keeps no history.
+    let history = lag_history(&visit.client(), &group.group).await.ok();
     let may = |operation| visit.caller.may_see(operation, ResourceType::Group, &group.group);
     let reads_topics = group.group_type != "classic" || ["", "consumer"].contains(&group.protocol_type.as_str());
     let summary = html! {
@@ -32,7 +37,11 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let body = html! {
         (held)
         @for finding in report.findings(visit.now_ms()) { (finding_banner(&finding)) }
-        @if reads_topics { (figures(group)) (partitions(&visit, &report)) }
+        @if reads_topics {
+            (figures(&report))
+            @if let Some(history) = history { (lag_graph(history, group.lag.offsets, visit.now_ms())) }
+            (partitions(&visit, &report))
+        }
         (members(&visit, &report))
         (rebalances(&visit, &report))
     };
@@ -49,19 +58,32 @@ fn finding_banner(finding: &GroupFinding) -> Markup {
     banner(tone, &finding.sentence, html! { @if !finding.advice.is_empty() { p { (name(&finding.advice)) } } })
 }
 
-fn figures(GroupOverview { lag, members, recent_rebalances, .. }: &GroupOverview) -> Markup {
+fn figures(report: &GroupReport) -> Markup {
+    let GroupOverview { lag, members, recent_rebalances, .. } = &report.overview;
+    let bound = if report.unknown_lags() > 0 { "≥ " } else { "" };
+    let offsets = lag.offsets.map(|offsets| bound.to_owned() + &grouped(offsets));
     let shown = |value: Option<String>| value.map_or_else(none, |value| html! { (value) });
     let trend = lag.trend.name();
     let setting = if lag.deletion_by_size { "by retention.bytes" } else { "by retention.ms" };
     html! {
         div.stats {
-            (stat("Lag", shown(lag.offsets.map(grouped)), html! { "offsets" @if !trend.is_empty() { ", " (trend) } }))
+            (stat("Lag", shown(offsets), html! { "offsets" @if !trend.is_empty() { ", " (trend) } }))
             (stat("Time lag", shown(lag.time_ms.map(time_span)), "age of the oldest unread record"))
             @let limit = if lag.deletion_ms.is_some() { setting } else { "no expiry detected" };
             (stat("Unread records expire in", shown(lag.deletion_ms.map(time_span)), limit))
             (stat("Members", grouped(*members as u64), counted(*recent_rebalances, "rebalance") + " in the last hour"))
         }
     }
+}
+
+/// The samples of the last hour, followed by the current lag. It shows at least five minutes.
+fn lag_graph(mut history: Vec<(WallMillis, i64)>, current: Option<i64>, now_ms: WallMillis) -> Markup {
+    history.retain(|(at_ms, _)| *at_ms < now_ms);
+    history.extend(current.map(|lag| (now_ms, lag)));
+    let Some((first_ms, _)) = history.first() else { return html! {} };
+    let time = TimeAxis { during: (*first_ms).min(now_ms - 300_000)..now_ms, step_ms: LAG_HISTORY_STEP_MS };
+    let curve = Curve { name: "offsets", points: history.iter().map(|(at_ms, lag)| (*at_ms, *lag as f64)).collect() };
+    chart("Lag over time", &time, &[curve], ValueAxis { unit: |lag| grouped(lag as i64), base: 1000.0 })
 }
 
 fn partitions(visit: &Visit, report: &GroupReport) -> Markup {
@@ -73,7 +95,7 @@ fn partitions(visit: &Visit, report: &GroupReport) -> Markup {
     };
     Listing::titled("Partitions", &report.partitions)
         .searched(|it| format!("{}-{} {}", it.topic, it.partition, report.readers_of(it).unwrap_or_default()))
-        .column("Topic", |it| html! { a href=(visit.topic_link(&it.topic)) { (name(&it.topic)) } })
+        .column("Topic", |it| html! { a href=(visit.first_tab_link(&it.topic)) { (name(&it.topic)) } })
         .sorted(|a, b| a.topic.cmp(&b.topic))
         .number("Partition", |it| Some(it.partition), |index| index)
         .column("Consumer", |it| report.readers_of(it).map_or_else(none, |readers| name(&readers)))

@@ -31,7 +31,6 @@ mod window;
 
 use super::PageRoutes;
 pub(super) use decoding::{subject_link, type_name};
-pub(super) use ottla_tools::records::json_text::indented;
 pub(super) use selection::partition_count;
 pub(super) use values::printable_lines;
 

@@ -16,10 +16,11 @@ use crate::kit::parts::name;
 use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_records::{Codec, Header};
-use ottla_registry::{Framed, SchemaRef, WantedSchema};
+use ottla_registry::{Framed, RegistryRequest, SchemaRef, WantedSchema};
 use ottla_schemas::SchemaError;
 use ottla_schemas::json::Json;
-use ottla_tools::records::{KeyOrValue, OutgoingRecord, TopicProducer};
+use ottla_tools::records::{KeyOrValue, OutgoingRecord, TopicProducer, check_rules};
+use ottla_web::encode_segment;
 use ottla_web::{Operation, ResourceType, json_tree_cost};
 
 const SUBJECTS_OFFERED_MAX: usize = 500;
@@ -40,7 +41,8 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
     let copy = RecordDraft::of_copy(&visit).await?;
     // Otherwise a part that was shown as binary data, or the reverse, would count as edited.
     if copy.as_ref().is_some_and(|copy| copy.schema_ids() != visit.text("copy-schemas")) {
-        return Err(PageFailure::new(409, "The record's schema became available or unavailable. Reload the form"));
+        let why = "The availability of the record's schema has changed since you opened this form. Reload the form";
+        return Err(PageFailure::new(409, why));
     }
     match Box::pin(store(&visit, copy.as_ref().unwrap_or(&RecordDraft::default()))).await {
         Ok(Some((partition, offset @ 0..))) => {
@@ -130,6 +132,10 @@ async fn encoded(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> Resul
         Some(schema) => schema,
         None => Arc::new(registry.find(&visit.caller, WantedSchema::Version { subject, version: None }).await?),
     };
+    let (id, query) = (schema.id.to_string(), format!("subject={}", encode_segment(subject)));
+    let request = RegistryRequest { method: "GET", path: &["schemas", "ids", &id], query: &query };
+    let rules = check_rules(&registry.send(&visit.caller, request, None).await?);
+    rules.map_err(|why| PageFailure::invalid(format!("{named}: {why}")))?;
     let (message, _room) = (message.to_owned(), visit.caller.memory().reserve(json_tree_cost(text.as_bytes())).await?);
     let encoded = registry.work(move |worker| {
         let parsed = worker.parsed(&schema)?;

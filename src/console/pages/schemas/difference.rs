@@ -1,7 +1,21 @@
 //! The line-by-line difference between two texts.
 
+use std::time::Duration;
+
+use maud::{Markup, html};
 use similar::{Algorithm, ChangeTag, capture_diff_slices_deadline};
 use tokio::time::Instant;
+
+use crate::kit::parts::{Tone, banner};
+use crate::pages::records::printable_lines;
+use ottla_base::phrases::counted;
+
+/// Comparing two unrelated schemas takes quadratic time.
+pub(super) const DIFFERENCE_TIMEOUT: Duration = Duration::from_millis(500);
+
+/// Unchanged lines that stand on each side of a change.
+const CONTEXT_LINES: usize = 6;
+const CHANGED_LINES_MAX: usize = 5000;
 
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub(super) enum LineChange {
@@ -23,10 +37,40 @@ pub(super) fn line_changes<'a>(old: &'a str, new: &'a str, deadline: Instant) ->
     changes.map(|change| (kind(change.tag()), change.value())).collect()
 }
 
+/// The changes with the lines around them. A sign says what the colour says.
+pub(super) fn changed_lines(changes: &[(LineChange, &str)]) -> Markup {
+    let is_near = |place: &usize| {
+        let around = place.saturating_sub(CONTEXT_LINES)..changes.len().min(place + CONTEXT_LINES + 1);
+        changes[around].iter().any(|(change, _)| *change != LineChange::Kept)
+    };
+    let mut near = (0..changes.len()).filter(is_near);
+    let shown: Vec<usize> = near.by_ref().take(CHANGED_LINES_MAX).collect();
+    let (is_cut, end) = (near.next().is_some(), shown.last().map_or(0, |last| last + 1));
+    let fold = |lines: usize| {
+        let words = counted(lines, "unchanged line");
+        html! { @if lines > 0 { span.muted { "  ⋯ " (words) "\n" } } }
+    };
+    html! {
+        pre.code {
+            @for (nth, place) in shown.iter().enumerate() {
+                (fold(place - nth.checked_sub(1).map_or(0, |before| shown[before] + 1)))
+                @let (change, line) = (changes[*place].0, printable_lines(changes[*place].1));
+                @match change {
+                    LineChange::Kept => { "  " (line) "\n" }
+                    LineChange::Removed => del { "- " (line) },
+                    LineChange::Added => ins { "+ " (line) },
+                }
+            }
+            @if !is_cut { (fold(changes.len() - end)) }
+        }
+        @if is_cut {
+            (banner(Tone::Warn, &format!("Only the first {} are shown", counted(CHANGED_LINES_MAX, "line")), html! {}))
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use super::LineChange::{Added, Kept, Removed};
     use super::*;
     use ottla_base::env::Env;

@@ -78,7 +78,7 @@ pub(super) async fn change(visit: Visit) -> PageOutcome {
     };
     let new = value.clone().unwrap_or_else(|| inherited_value(&config));
     let stricter = RetentionLimits::of(&all, Some((key, &new))).stricter_than(RetentionLimits::of(&all, None));
-    let unconfirmed = stricter.filter(|_| !visit.flag("confirm"));
+    let unconfirmed = stricter.filter(|_| visit.flag("preview"));
     let changes = [ConfigChange { name: key.clone(), value: value.clone() }];
     if let Err(error) = client.alter_configs(&of, &changes, unconfirmed.is_some()).await {
         return form(&visit, &topic.name, &config).failed(&error.into()).show();
@@ -166,6 +166,7 @@ fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
         .or_else(html! { p.muted.padded { "Not set. The default applies." } });
     let body = html! {
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
+            (hidden("preview", "true"))
             (field(visit, "value", "Value").initial(current).hint(&hint).text())
             div.row {
                 button.primary { "Save" }
@@ -196,7 +197,7 @@ fn preview(visit: &Visit, topic: &str, config: &ConfigDescription, new: &str, ef
         (properties([("Current value", shown(current)), ("New value", shown(&changed))]))
         form.row method="post" action=(visit.here()) {
             @if visit.flag("reset") { (hidden("reset", "true")) } @else { (hidden("value", new)) }
-            button.primary.danger name="confirm" value="true" { "Shorten retention" }
+            button.primary.danger { "Shorten retention" }
             a.button href=(settings) { "Cancel" }
         }
     };

@@ -1,0 +1,81 @@
+//! What the pages of schemas share: a subject's versions and compatibility level, as the registry reports them.
+
+use serde::{Deserialize, Serialize};
+
+use crate::kit::{ConsolePage, Link, PageFailure, PageOutcome, Visit};
+use ottla_base::ids::WallMillis;
+use ottla_registry::RegistrySnapshot;
+use ottla_tools::records::json_text::indented;
+
+/// A version, as the registry answers it.
+#[derive(Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub(super) struct ShownVersion {
+    pub version: i32,
+    pub id: i32,
+    pub schema_type: String,
+    #[serde(default)]
+    pub references: Vec<ShownReference>,
+    pub schema: String,
+    pub ts: WallMillis,
+}
+
+#[derive(Deserialize, Serialize)]
+pub(super) struct ShownReference {
+    pub name: String,
+    pub subject: String,
+    pub version: i32,
+}
+
+impl ShownVersion {
+    pub(super) fn formatted(&self) -> String {
+        indented(&self.schema).unwrap_or_else(|| self.schema.clone())
+    }
+
+    /// With a line for each reference, because a version may differ in nothing else.
+    pub(super) fn compared(&self) -> String {
+        let line = |to: &ShownReference| format!("// {} is version {} of {}\n", to.name, to.version, to.subject);
+        self.references.iter().map(line).chain([self.formatted()]).collect()
+    }
+}
+
+/// Makes a page off the runtime's threads, from the registry as it is now; it has `None` in a cluster without schemas.
+pub(super) async fn render(
+    visit: Visit,
+    page: fn(&Visit, Option<&RegistrySnapshot>) -> Result<ConsolePage, PageFailure>,
+) -> PageOutcome {
+    let registry = visit.registry();
+    let schemas = registry.snapshot(&visit.caller).await?;
+    registry.work(move |_| page(&visit, schemas.as_ref())).await?.show()
+}
+
+/// The subject that a request names, and its versions.
+pub(super) fn versions_of<'a>(
+    visit: &'a Visit,
+    schemas: Option<&'a RegistrySnapshot>,
+) -> Result<(&'a RegistrySnapshot, &'a str, Vec<i32>), PageFailure> {
+    let subject = visit.exact("name").filter(|subject| !subject.is_empty());
+    let (schemas, subject) = schemas.zip(subject).ok_or_else(|| PageFailure::not_found("Subject not found"))?;
+    Ok((schemas, subject, schemas.get(&["subjects", subject, "versions"], "")?))
+}
+
+/// `None`: the latest.
+pub(super) fn version(
+    schemas: &RegistrySnapshot,
+    subject: &str,
+    version: Option<i32>,
+) -> Result<ShownVersion, PageFailure> {
+    let version = version.map_or("latest".to_owned(), |version| version.to_string());
+    Ok(schemas.get(&["subjects", subject, "versions", &version], "referenceFormat=qualified")?)
+}
+
+/// The level in force, if the caller may see it.
+pub(super) fn compatibility(schemas: &RegistrySnapshot, subject: &str) -> Option<String> {
+    let path = Some(["config", subject]).filter(|path| schemas.allows(path))?;
+    let config: serde_json::Value = schemas.get(&path, "defaultToGlobal=true").ok()?;
+    Some(config.get("compatibilityLevel")?.as_str()?.to_owned())
+}
+
+pub(super) fn edit_link(visit: &Visit, subject: &str) -> Link {
+    visit.link(&["schemas", "edit"]).with("name", subject)
+}
