@@ -2,28 +2,41 @@
 //!
 //! Invariant: standard output has the addresses and nothing else. The log goes to standard error.
 
+use std::collections::BTreeMap;
 use std::future::pending;
 use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::path::PathBuf;
 use std::process::ExitCode;
+use std::sync::Arc;
 
 use clap::{Args, value_parser};
 use tokio::signal::unix::{SignalKind, signal};
 
-use super::client::run_client;
-use super::{MACHINE, logging, refuse};
+use super::client::{run_client, with_schema_stack};
+use super::registry_access::registry_of;
+use super::streaming::warn;
+use super::{MACHINE, logging, print_error, read_text, refuse};
 use ottla_base::env::Env;
+use ottla_client::KafkaClient;
 use ottla_config::Sources;
-use ottla_dev::{DevAddresses, DevFailure, DevOptions, FAULTS_PORT, NODES_MAX, TopicWish, WatchedProcess};
+use ottla_dev::{
+    ContainerAccess, DevAddresses, DevFailure, DevOptions, FAULTS_PORT, NODES_MAX, TopicWish, WatchedProcess,
+};
+use ottla_tools::seed::{Seed, SeedTarget, load_seed};
 
-/// Run a temporary broker for tests, with schema registry, REST proxy and console.
+/// Run a broker for development and tests, with schema registry, REST proxy and console.
 ///
-/// Data is stored in a temporary directory that is deleted on exit. The broker listens only on 127.0.0.1, does not
-/// fsync, and does not delay a group's first rebalance. Use `ottla fault` to inject faults. Settings are read from
-/// --config and --override, not from environment variables. Stop it with Ctrl-C, SIGTERM or SIGHUP.
+/// By default, data is stored in a temporary directory without fsync, and deleted on exit. With --data-dir, data is
+/// synced to that directory and kept for the next run. The broker listens only on 127.0.0.1 unless you use --advertise,
+/// and does not delay a group's first rebalance. Use `ottla fault` to inject faults. Settings are read from --config
+/// and --override, not from environment variables. Stop it with Ctrl-C, SIGTERM or SIGHUP.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
   ottla dev orders payments:6                          # localhost:9092, with two topics
+  ottla dev --data-dir .ottla --seed seed              # keeps its data; starts with the files in ./seed
+  ottla dev --advertise host.docker.internal           # containers connect to host.docker.internal:29092
   ottla dev --nodes 3 -o auto.create.topics.enable=false
   ottla dev --free-ports --json --exit-with-parent     # for tests: prints the addresses as JSON")]
 pub(super) struct DevArgs {
@@ -35,10 +48,32 @@ pub(super) struct DevArgs {
     #[arg(long, alias = "topics", value_delimiter = ',', hide = true)]
     topic: Vec<TopicWish>,
 
-    /// The number of nodes. With 3 or more, topics have three replicas and survive the loss of one node.
-    #[arg(long, value_name = "N", default_value_t = 1)]
+    /// The number of nodes. With 3 or more, topics have three replicas and survive the loss of one node
+    /// [default: 1, or the number that --data-dir was created with]
+    #[arg(long, value_name = "N")]
     #[arg(value_parser = value_parser!(u16).range(1..=i64::from(NODES_MAX)))]
-    nodes: u16,
+    nodes: Option<u16>,
+
+    /// Load topics, schemas and records from the files in this directory.
+    ///
+    /// TOPIC.properties holds partitions, replication.factor and topic settings. TOPIC.jsonl holds records as `ottla
+    /// produce --json` reads them, and TOPIC.txt holds one value per line. SUBJECT.avsc, SUBJECT.proto and
+    /// SUBJECT.schema.json are registered. Records are serialized if the subject TOPIC-value or TOPIC-key exists. A
+    /// topic that already exists is left unchanged.
+    #[arg(long, value_name = "DIR")]
+    seed: Option<PathBuf>,
+
+    /// Also accept clients in containers, which know this machine by this name or IP address.
+    ///
+    /// Adds a Kafka listener on port 29092 (one port per node) that advertises HOST, and makes the registry and the
+    /// REST proxy reachable too. These ports have no authentication; use --bind to limit who can reach them.
+    #[arg(long, value_name = "HOST", value_parser = advertised_host)]
+    advertise: Option<String>,
+
+    /// The local address of the ports that --advertise opens, such as that of the container bridge [default: all
+    /// interfaces]
+    #[arg(long, value_name = "IP", requires = "advertise")]
+    bind: Option<IpAddr>,
 
     /// Use free ports instead of 9092, 8081 (registry), 8082 (proxy), 9480 (console), 9404 (metrics) and 9490 (faults).
     #[arg(long)]
@@ -58,35 +93,85 @@ pub(super) struct DevArgs {
 }
 
 impl DevArgs {
-    pub(super) fn run(&self, sources: Sources) -> ExitCode {
+    pub(super) fn run(&self, mut sources: Sources, data_dir: Option<PathBuf>) -> ExitCode {
+        if data_dir.is_some() {
+            // For other commands, --data-dir is the first override: log.dirs. Here it is the parent of each node's.
+            sources.overrides.remove(0);
+        }
         let watched = self.exit_with_parent.map(WatchedProcess::new);
-        let end_log = logging::start_on_stderr();
+        let mut seed = match self.seed.as_deref().map(|directory| Seed::read(directory, read_text)).transpose() {
+            Ok(seed) => seed.unwrap_or_default(),
+            Err(why) => return refuse(&format!("--seed: {why}"), 2),
+        };
+        seed.warnings.iter().for_each(|warning| warn(warning));
         let mut topics = Vec::new();
         for wish in self.topics.iter().chain(&self.topic) {
-            if !topics.contains(wish) {
+            if !topics.contains(wish) && !seed.adopt(&wish.name, wish.partitions) {
                 topics.push(wish.clone());
             }
         }
-        let (nodes, port, free_ports) = (self.nodes, self.port, self.free_ports);
-        let options = DevOptions { nodes, port, free_ports, topics, sources, machine: MACHINE };
-        run_client(async |env| {
-            let end = match end(&env, watched) {
-                // Each node would warn that the others are gone.
-                Ok(end) => {
-                    async {
-                        end.await;
-                        end_log();
-                    }
+        let (nodes, port, free_ports, containers) = (self.nodes, self.port, self.free_ports, self.containers());
+        let options = DevOptions { nodes, data_dir, containers, port, free_ports, topics, sources, machine: MACHINE };
+        let run = || run_client(async |env| self.serve(&env, options, &seed, watched).await);
+        if self.seed.is_some() { with_schema_stack(run) } else { run() }
+    }
+
+    fn containers(&self) -> Option<ContainerAccess> {
+        let advertised = self.advertise.clone()?;
+        let all = if advertised.contains(':') { Ipv6Addr::UNSPECIFIED.into() } else { Ipv4Addr::UNSPECIFIED.into() };
+        if self.bind.is_none() {
+            warn(
+                "--advertise opens the broker, registry and REST proxy on all interfaces, without authentication; \
+                  use --bind to limit them to one",
+            );
+        }
+        Some(ContainerAccess { advertised, bound: self.bind.unwrap_or(all) })
+    }
+
+    async fn serve(&self, env: &Env, options: DevOptions, seed: &Seed, watched: Option<WatchedProcess>) -> ExitCode {
+        let (end_log, is_kept) = (logging::start_on_stderr(), options.data_dir.is_some());
+        let end = match end(env, watched) {
+            // Each node would warn that the others are gone.
+            Ok(end) => {
+                async {
+                    end.await;
+                    end_log();
                 }
-                Err(failure) => return refuse(&format!("cannot handle signals: {failure}"), 1),
-            };
-            let ready = |addresses: &DevAddresses| print(addresses, self.json);
-            match Box::pin(ottla_dev::run(&env, options, ready, end)).await {
-                Ok(()) => ExitCode::SUCCESS,
-                Err(DevFailure::Usage(why)) => refuse(&why, 2),
-                Err(DevFailure::Failed(why)) => refuse(&why, 1),
             }
-        })
+            Err(failure) => return refuse(&format!("cannot handle signals: {failure}"), 1),
+        };
+        let prepare = async |client: KafkaClient, addresses: &DevAddresses| {
+            Box::pin(load(client, seed, addresses)).await.map_err(|why| format!("--seed: {why}"))
+        };
+        let ready = |addresses: &DevAddresses| print(addresses, self.json, is_kept);
+        let steps = ((is_kept || self.seed.is_some()).then_some(prepare), ready);
+        match Box::pin(ottla_dev::run(env, options, steps, end)).await {
+            Ok(()) => ExitCode::SUCCESS,
+            Err(DevFailure::Usage(why)) => refuse(&why, 2),
+            Err(DevFailure::Failed(why)) => refuse(&why, 1),
+        }
+    }
+}
+
+async fn load(client: KafkaClient, seed: &Seed, addresses: &DevAddresses) -> Result<(), String> {
+    let target = SeedTarget {
+        registry: Arc::new(registry_of(client.env(), &addresses.registry_url, &BTreeMap::new())?),
+        client,
+        journal: &addresses.data_dir.join("unfinished-seed"),
+        report: print_error,
+        warn,
+    };
+    load_seed(seed, &target).await
+}
+
+/// A host name or an IP address, without the brackets of IPv6.
+fn advertised_host(text: &str) -> Result<String, &'static str> {
+    let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
+    let is_name = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
+    match bare.parse::<IpAddr>() {
+        Ok(address) if address.is_unspecified() => Err("clients cannot connect to this address; use it with --bind"),
+        Err(_) if !is_name => Err("expected a host name or IP address without a port, such as host.docker.internal"),
+        _ => Ok(bare.to_owned()),
     }
 }
 
@@ -111,19 +196,29 @@ fn end(env: &Env, watched: Option<WatchedProcess>) -> std::io::Result<impl Futur
 }
 
 /// A closed pipe is an error here: the test that waited for the addresses has ended, perhaps before it was watched.
-fn print(addresses: &DevAddresses, as_json: bool) -> Result<(), String> {
-    let text =
-        if as_json { serde_json::to_string(addresses).map_err(|e| e.to_string())? } else { described(addresses) };
+fn print(addresses: &DevAddresses, as_json: bool, is_kept: bool) -> Result<(), String> {
+    let text = if as_json {
+        serde_json::to_string(addresses).map_err(|e| e.to_string())?
+    } else {
+        described(addresses, is_kept)
+    };
     std::io::stdout()
         .write_all((text + "\n").as_bytes())
         .map_err(|failure| format!("cannot print the addresses: {failure}"))
 }
 
-fn described(addresses: &DevAddresses) -> String {
+fn described(addresses: &DevAddresses, is_kept: bool) -> String {
     let DevAddresses { bootstrap_servers, registry_url, rest_url, console_url, metrics_url, faults_url, .. } =
         addresses;
     let is_usual = faults_url.ends_with(&format!(":{FAULTS_PORT}"));
     let url = if is_usual { String::new() } else { format!(" --url {faults_url}") };
+    let advertised = addresses.advertised.as_ref().map_or_else(String::new, |to| {
+        format!(
+            "From containers    {}, {} (registry), {} (proxy)\n",
+            to.bootstrap_servers, to.registry_url, to.rest_url
+        )
+    });
+    let fate = if is_kept { "keeps" } else { "removes" };
     format!(
         "\
 Bootstrap servers  {bootstrap_servers}
@@ -132,7 +227,7 @@ REST proxy         {rest_url}
 Console            {console_url}
 Metrics            {metrics_url}
 Faults             {faults_url} (ottla fault{url} --help)
-Ready. Ctrl-C ends it and removes {}",
+{advertised}Ready. Ctrl-C ends it and {fate} {}",
         addresses.data_dir.display()
     )
 }

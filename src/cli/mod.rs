@@ -122,7 +122,7 @@ struct Cli {
     #[arg(long = "override", short = 'o', value_name = "KEY=VALUE", global = true)]
     overrides: Vec<String>,
 
-    /// The data directory; short for --override log.dirs=DIR.
+    /// The data directory; short for --override log.dirs=DIR. For `ottla dev`, the directory that keeps its data.
     #[arg(long, value_name = "DIR", global = true)]
     data_dir: Option<PathBuf>,
 
@@ -191,10 +191,7 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
     let is_broker = matches!(cli.command, None | Some(Command::Start));
     if let Some(Command::Dev(dev)) = &cli.command {
         return match sources(&cli, Vec::new()) {
-            _ if cli.data_dir.is_some() => {
-                refuse("`ottla dev` does not accept --data-dir: it uses a temporary directory in TMPDIR", 2)
-            }
-            Ok(sources) => dev.run(sources),
+            Ok(sources) => dev.run(sources, cli.data_dir.clone()),
             Err(refusal) => refuse(&refusal, 2),
         };
     }

@@ -3,6 +3,7 @@
 //! Invariants: one fault is carried out at a time. It returns when every running node shows its effect, as far as the
 //! cluster has a majority to agree on it, so that a test needs no wait of its own.
 
+use std::net::Ipv4Addr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -11,10 +12,13 @@ use tokio::sync::{Mutex, MutexGuard, watch};
 
 use crate::node::{NodeEnding, NodeLinks, NodeRun};
 use crate::plan::{DevPlan, TopicWish};
-use ottla_api::Services;
-use ottla_api::faults::RequestFaults;
+use ottla_api::faults::{FaultEffect, RequestFault, RequestFaults};
+use ottla_api::{Services, in_process_client};
 use ottla_base::env::Env;
+use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex, internal_topics};
+use ottla_broker::principal::Principal;
+use ottla_client::KafkaClient;
 use ottla_config::{Config, Loaded};
 use ottla_metadata::{ClusterImage, Election, MutationQuota, NewTopic, PartitionRegistration, Reassignment};
 use ottla_server::Start;
@@ -81,9 +85,14 @@ impl DevCluster {
             address: node.address.clone(),
             config: config.clone(),
             run: None,
-            links: NodeLinks { faults: Arc::clone(&faults), disk: Arc::default(), failure: failure.clone() },
+            links: NodeLinks {
+                is_kept: plan.is_kept,
+                faults: Arc::clone(&faults),
+                disk: Arc::default(),
+                failure: failure.clone(),
+            },
         });
-        let nodes = DevNodes { env: env.clone(), cluster_id: plan.cluster_id.clone(), nodes: nodes.collect() };
+        let nodes = DevNodes { env: env.clone(), cluster_id: plan.identity.cluster_id.clone(), nodes: nodes.collect() };
         DevCluster { env: env.clone(), faults, failure, size: plan.configs.len(), nodes: Mutex::new(nodes) }
     }
 
@@ -107,11 +116,21 @@ impl DevCluster {
         self.nodes.lock().await
     }
 
-    /// Starts all nodes, and creates the topics.
+    /// Starts all nodes, and creates those of the topics that do not exist.
     pub(crate) async fn found(&self, topics: &[TopicWish]) -> Result<(), String> {
         let mut nodes = self.nodes().await;
         nodes.start(None).await?;
         let controller = nodes.controller().await?;
+        let image = controller.metadata.image();
+        let is_missing = |wish: &&TopicWish| {
+            let Some(topic) = image.topics.by_name(&wish.name) else { return true };
+            let (name, count) = (&wish.name, topic.partitions.len());
+            if wish.partitions.is_some_and(|wanted| usize::try_from(wanted) != Ok(count)) {
+                tracing::warn!("topic {name} already exists, and keeps its partition count of {count}");
+            }
+            false
+        };
+        let topics: Vec<TopicWish> = topics.iter().filter(is_missing).cloned().collect();
         let new = |wish: &TopicWish| NewTopic {
             name: wish.name.clone(),
             partitions: wish.partitions.unwrap_or(-1),
@@ -129,6 +148,24 @@ impl DevCluster {
         // Else the first consumer waits for it. If the user's settings do not allow it, the log says so.
         let _ = controller.topics.ensure_internal_topic(internal_topics::CONSUMER_OFFSETS).await;
         Ok(nodes.catch_up_with(&controller).await?)
+    }
+
+    /// Until the faults are cleared, clients that would create or write a topic are told to retry.
+    pub(crate) fn hold_off_clients(&self) {
+        use ErrorCode::{LeaderNotAvailable, NotController, NotLeaderOrFollower};
+        let (produce, metadata, create_topics) = (0, 3, 19);
+        for (api_key, code) in
+            [(produce, NotLeaderOrFollower), (metadata, LeaderNotAvailable), (create_topics, NotController)]
+        {
+            let effect = FaultEffect::Error { code, topic: None };
+            self.faults.add(RequestFault { api_key, effect, node: None, client_id: None, left: None });
+        }
+    }
+
+    /// A client inside this process, which meets no faults.
+    pub(crate) async fn client(&self) -> Result<KafkaClient, String> {
+        let (controller, address) = (self.nodes().await.controller().await?, (Ipv4Addr::LOCALHOST, 0).into());
+        Ok(in_process_client(&controller, Principal::anonymous(), address, "ottla-dev"))
     }
 
     /// Waits until a node that was ready ends by itself; returns the reason.

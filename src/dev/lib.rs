@@ -1,21 +1,23 @@
-//! `ottla dev`: a temporary cluster in one process, with an HTTP API through which tests inject faults.
+//! `ottla dev`: a development cluster in one process, with an HTTP API through which tests inject faults.
 //!
 //! Main modules:
 //! * `plan` derives each node's ports and settings from the command-line options.
 //! * `cluster` and `node` start and stop the nodes.
-//! * `routes` and `orders` implement the fault injection API.
-//! * `directory` manages the temporary data directory, and `parent` detects that the parent process has exited.
+//! * `routes` and `faults` implement the fault injection API.
+//! * `directory` manages the temporary data directory, and `kept` the one that `--data-dir` names.
+//! * `parent` detects that the parent process has exited.
 //!
 //! Invariants:
-//! * Everything listens on 127.0.0.1.
+//! * Everything listens on 127.0.0.1, except for the Kafka, registry and proxy ports that `--advertise` opens.
 //! * The nodes are ordinary brokers. No broker outside `ottla dev` has the fault injection API.
-//! * The data directory is removed after the last node has stopped, even if startup or the run fails.
+//! * A temporary data directory is removed after the last node has stopped, even if startup or the run fails.
 //!
 //! Test suites in `compat-tests`: `dev`, `public-api`, `fixtures`.
 
 mod cluster;
 mod directory;
 mod faults;
+mod kept;
 mod node;
 mod parent;
 mod plan;
@@ -27,11 +29,13 @@ use std::sync::Arc;
 use serde::Serialize;
 
 pub use parent::WatchedProcess;
-pub use plan::{DevOptions, FAULTS_PORT, NODES_MAX, TopicWish};
+pub use plan::{ContainerAccess, DevOptions, FAULTS_PORT, NODES_MAX, TopicWish};
 
 use cluster::DevCluster;
 use directory::ThrowawayDir;
+use kept::KeptDir;
 use ottla_base::env::Env;
+use ottla_client::KafkaClient;
 use plan::{DevPlan, HOST};
 
 /// Where a throw-away cluster is reached. The services are those of node 1.
@@ -46,6 +50,17 @@ pub struct DevAddresses {
     pub data_dir: PathBuf,
     pub pid: u32,
     pub nodes: Vec<NodeAddress>,
+    /// Only with `--advertise`.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub advertised: Option<AdvertisedAddresses>,
+}
+
+/// Where containers and other machines reach the cluster.
+#[derive(Clone, Debug, Serialize)]
+pub struct AdvertisedAddresses {
+    pub bootstrap_servers: String,
+    pub registry_url: String,
+    pub rest_url: String,
 }
 
 /// Where clients reach one node.
@@ -63,29 +78,52 @@ pub enum DevFailure {
     Failed(String),
 }
 
-/// Runs a cluster until `end` is ready, and removes it. `ready` is called when everything answers; its error ends
-/// the cluster, too.
+/// Runs once all services respond, and before other clients can create or write a topic.
+pub trait PrepareStep: AsyncFnOnce(KafkaClient, &DevAddresses) -> Result<(), String> {}
+impl<F: AsyncFnOnce(KafkaClient, &DevAddresses) -> Result<(), String>> PrepareStep for F {}
+
+/// Runs when clients are served.
+pub trait ReadyStep: FnOnce(&DevAddresses) -> Result<(), String> {}
+impl<F: FnOnce(&DevAddresses) -> Result<(), String>> ReadyStep for F {}
+
+/// Runs a cluster until `end` is ready, and removes its data unless that is kept. An error of either step ends the
+/// cluster, too.
 pub async fn run(
     env: &Env,
     options: DevOptions,
-    ready: impl FnOnce(&DevAddresses) -> Result<(), String>,
+    steps: (Option<impl PrepareStep>, impl ReadyStep),
     end: impl Future<Output = ()>,
 ) -> Result<(), DevFailure> {
+    if let Some(path) = &options.data_dir {
+        let directory = KeptDir::open(path).map_err(DevFailure::Usage)?;
+        let plan = DevPlan::of(env, options, &directory.path, directory.identity.clone())?;
+        directory.initialize(&plan.identity).map_err(DevFailure::Failed)?;
+        return run_planned(env, &plan, steps, end).await.map_err(DevFailure::Failed);
+    }
     let directory = ThrowawayDir::create(env, &std::env::temp_dir()).map_err(DevFailure::Failed)?;
-    let plan = DevPlan::of(env, options, directory.path())?;
+    let plan = DevPlan::of(env, options, directory.path(), None)?;
+    run_planned(env, &plan, steps, end).await.and(directory.remove()).map_err(DevFailure::Failed)
+}
+
+async fn run_planned(
+    env: &Env,
+    plan: &DevPlan,
+    steps: (Option<impl PrepareStep>, impl ReadyStep),
+    end: impl Future<Output = ()>,
+) -> Result<(), String> {
     let advice =
         if is_any_in_use(env, &plan.default_ports).await { ". Use --free-ports to pick unused ports" } else { "" };
-    let cluster = Arc::new(DevCluster::new(env, &plan));
+    let cluster = Arc::new(DevCluster::new(env, plan));
     let outcome = tokio::select! {
         biased;
         () = end => Ok(()),
         why = cluster.failed() => Err(why),
-        Err(why) = start(env, &plan, &cluster, ready) => Err(why + advice),
+        Err(why) = start(env, plan, &cluster, steps) => Err(why + advice),
     };
     // A fault that is being injected holds the nodes.
     env.abort_all();
     cluster.end().await;
-    outcome.and(directory.remove()).map_err(DevFailure::Failed)
+    outcome
 }
 
 async fn is_any_in_use(env: &Env, ports: &[u16]) -> bool {
@@ -101,11 +139,18 @@ async fn start(
     env: &Env,
     plan: &DevPlan,
     cluster: &Arc<DevCluster>,
-    ready: impl FnOnce(&DevAddresses) -> Result<(), String>,
+    (prepare, ready): (Option<impl PrepareStep>, impl ReadyStep),
 ) -> Result<(), String> {
     let listener = env.net().bind(HOST, plan.faults_port).await;
     let listener = listener.map_err(|failure| format!("fault injection listener: cannot bind {failure}"))?;
+    if prepare.is_some() {
+        cluster.hold_off_clients();
+    }
     cluster.found(&plan.topics).await?;
+    if let Some(prepare) = prepare {
+        prepare(cluster.client().await?, &plan.addresses).await?;
+        cluster.faults().clear();
+    }
     env.spawn(routes::serve(env, listener, cluster));
     ready(&plan.addresses)?;
     env.blocking(|| directory::sweep(&std::env::temp_dir())).await;

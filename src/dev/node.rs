@@ -12,7 +12,7 @@ use tokio::sync::watch;
 use ottla_api::Services;
 use ottla_api::faults::RequestFaults;
 use ottla_base::env::Env;
-use ottla_server::{Server, Start};
+use ottla_server::{Server, Start, start_durable};
 
 /// How long the end of a run waits for work on the disks.
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(10);
@@ -44,6 +44,8 @@ pub(crate) struct NodeRun {
 /// What outlives the runs of a node.
 #[derive(Clone)]
 pub(crate) struct NodeLinks {
+    /// The data outlives the process, so the metadata is synced.
+    pub is_kept: bool,
     pub faults: Arc<RequestFaults>,
     pub disk: Arc<Mutex<PretendedDisk>>,
     /// Why a node of the cluster that was ready has ended by itself.
@@ -149,7 +151,11 @@ async fn serve(
         services.faults.get_or_init(|| Arc::clone(&links.faults));
         links.disk.lock().attach(services);
     };
-    let server = match Server::start_throwaway(env.clone(), start, &link, given_up).await {
+    let started = match links.is_kept {
+        true => start_durable(env.clone(), start, &link, given_up).await,
+        false => Server::start_throwaway(env.clone(), start, &link, given_up).await,
+    };
+    let server = match started {
         Ok(server) => server,
         Err(why) => return if told.borrow().is_some() { Ok(()) } else { Err(why) },
     };

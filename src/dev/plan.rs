@@ -3,10 +3,12 @@
 //! Settings come, the later winning, from [`DEFAULTS`], `--config`, `--override`, and what the plan itself decides: the
 //! addresses, ids and directories. Variables of the environment are no settings here.
 
-use std::path::Path;
+use std::net::{IpAddr, SocketAddr};
+use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
-use crate::{DevAddresses, DevFailure, NodeAddress};
+use crate::kept::DevIdentity;
+use crate::{AdvertisedAddresses, DevAddresses, DevFailure, NodeAddress};
 use ottla_base::env::Env;
 use ottla_base::ids::check_topic_name;
 use ottla_base::system::{ReservedPort, reserve_port};
@@ -16,8 +18,9 @@ pub(crate) const HOST: &str = "127.0.0.1";
 pub const NODES_MAX: u16 = 9;
 pub const FAULTS_PORT: u16 = 9490;
 const KAFKA_PORT: u16 = 9092;
+const CONTAINER_PORT: u16 = 29092;
 
-/// The listeners of node 1 beside Kafka's, with their usual ports.
+/// The listeners of node 1 beside Kafka's, with their usual ports. `--advertise` opens the first two.
 const SERVICES: [(&str, u16); 4] = [
     ("ottla.registry.listener", 8081),
     ("ottla.rest.listener", 8082),
@@ -28,9 +31,12 @@ const SERVICES: [(&str, u16); 4] = [
 /// Settings that say the same as one that the plan decides, or contradict it.
 const RIVALS: [&str; 4] = ["broker.id", "log.dir", "controller.quorum.bootstrap.servers", "ottla.initial.controllers"];
 
+/// Keeps its usual default if the data is kept.
+const SYNC: &str = "ottla.sync.before.ack";
+
 /// What a test should not wait for.
 const DEFAULTS: [(&str, &str); 18] = [
-    ("ottla.sync.before.ack", "false"),
+    (SYNC, "false"),
     ("ottla.direct.io", "false"),
     ("ottla.log.preallocate", "false"),
     // A laptop with a few hundred megabytes left has room for a test.
@@ -72,8 +78,11 @@ const PARTITION_COUNTS: [&str; 3] = [
 
 /// What the user has asked for.
 pub struct DevOptions {
-    /// From 1 to [`NODES_MAX`].
-    pub nodes: u16,
+    /// From 1 to [`NODES_MAX`]. By default 1, or as many as the kept directory has.
+    pub nodes: Option<u16>,
+    /// Where the data is kept; `None` for a temporary directory.
+    pub data_dir: Option<PathBuf>,
+    pub containers: Option<ContainerAccess>,
     /// The port of node 1; the other nodes follow it.
     pub port: Option<u16>,
     pub free_ports: bool,
@@ -81,6 +90,14 @@ pub struct DevOptions {
     /// `--config` and `--override`.
     pub sources: Sources,
     pub machine: Machine,
+}
+
+/// A second Kafka listener, because a client connects to the address that its listener advertises, and 127.0.0.1 means
+/// something else inside a container.
+pub struct ContainerAccess {
+    /// A host name, or an IP address without brackets.
+    pub advertised: String,
+    pub bound: IpAddr,
 }
 
 /// `NAME` or `NAME:PARTITIONS`.
@@ -105,7 +122,8 @@ impl FromStr for TopicWish {
 /// Everything that is decided before a node starts.
 pub(crate) struct DevPlan {
     pub addresses: DevAddresses,
-    pub cluster_id: String,
+    pub identity: DevIdentity,
+    pub is_kept: bool,
     /// The settings of the nodes, in the order of their ids.
     pub configs: Vec<Config>,
     pub topics: Vec<TopicWish>,
@@ -120,6 +138,8 @@ pub(crate) struct DevPlan {
 struct DevPorts {
     clients: Vec<u16>,
     controllers: Vec<u16>,
+    /// Empty without `--advertise`.
+    containers: Vec<u16>,
     /// In the order of [`SERVICES`].
     services: Vec<u16>,
     faults: u16,
@@ -127,54 +147,66 @@ struct DevPorts {
 }
 
 impl DevPlan {
-    pub(crate) fn of(env: &Env, options: DevOptions, directory: &Path) -> Result<DevPlan, DevFailure> {
+    /// `kept` is the identity of the cluster that `directory` already holds.
+    pub(crate) fn of(
+        env: &Env,
+        options: DevOptions,
+        directory: &Path,
+        kept: Option<DevIdentity>,
+    ) -> Result<DevPlan, DevFailure> {
+        let (is_kept, shown) = (options.data_dir.is_some(), directory.display());
         let data = directory.to_str().filter(|path| !path.contains(',')).ok_or_else(|| {
-            DevFailure::Usage(format!("TMPDIR: {} contains a comma or is not valid UTF-8", directory.display()))
+            let source = if is_kept { "--data-dir" } else { "TMPDIR" };
+            DevFailure::Usage(format!("{source}: {shown} contains a comma or is not valid UTF-8"))
         })?;
-        let ports = DevPorts::of(&options)?;
+        let new = || DevIdentity { cluster_id: env.random_uuid().to_string(), nodes: options.nodes.unwrap_or(1) };
+        let identity = kept.unwrap_or_else(new);
+        let nodes = identity.nodes;
+        if options.nodes.is_some_and(|wanted| wanted != nodes) || !(1..=NODES_MAX).contains(&nodes) {
+            return Err(DevFailure::Usage(format!(
+                "--data-dir {shown} was created with --nodes {nodes}, which cannot be changed. Omit --nodes, or \
+                 specify another directory"
+            )));
+        }
+        let ports = DevPorts::of(&options, nodes)?;
         let mut configs = Vec::new();
-        for id in 1..=usize::from(options.nodes) {
-            let (config, warnings) = config(&options, decided(id, &ports, data)).map_err(DevFailure::Usage)?;
+        for id in 1..=usize::from(nodes) {
+            let decided = decided(id, &ports, data, options.containers.as_ref());
+            let (config, warnings) = config(&options, nodes, decided).map_err(DevFailure::Usage)?;
             warnings.iter().filter(|_| id == 1).for_each(|warning| tracing::warn!("{warning}"));
             configs.push(config);
         }
-        let node = |(port, id): (&u16, i32)| NodeAddress { id, address: format!("{HOST}:{port}") };
-        let nodes: Vec<NodeAddress> = ports.clients.iter().zip(1..).map(node).collect();
-        let url = |port: u16| format!("http://{HOST}:{port}");
-        let addresses = DevAddresses {
-            bootstrap_servers: nodes.iter().map(|node| &*node.address).collect::<Vec<_>>().join(","),
-            registry_url: url(ports.services[0]),
-            rest_url: url(ports.services[1]),
-            console_url: url(ports.services[2]),
-            metrics_url: url(ports.services[3]) + "/metrics",
-            faults_url: url(ports.faults),
-            data_dir: directory.to_owned(),
-            pid: std::process::id(),
-            nodes,
-        };
-        let (cluster_id, topics) = (env.random_uuid().to_string(), options.topics);
-        let all_ports = ports.clients.iter().chain(&ports.services).chain([&ports.faults]);
-        let default_ports = all_ports.copied().filter(|_| !options.free_ports).collect();
+        let all_ports = ports.clients.iter().chain(&ports.containers).chain(&ports.services).chain([&ports.faults]);
         Ok(DevPlan {
-            addresses,
-            cluster_id,
+            addresses: ports.addresses(directory, options.containers.as_ref()),
+            identity,
+            is_kept,
             configs,
-            topics,
+            default_ports: all_ports.copied().filter(|_| !options.free_ports).collect(),
+            topics: options.topics,
             faults_port: ports.faults,
-            default_ports,
             _reserved: ports.reserved,
         })
     }
 }
 
+impl ContainerAccess {
+    fn advertised_at(&self, port: u16) -> String {
+        let host = &self.advertised;
+        if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") }
+    }
+
+    fn bound_at(&self, port: u16) -> String {
+        SocketAddr::new(self.bound, port).to_string()
+    }
+}
+
 impl DevPorts {
-    fn of(options: &DevOptions) -> Result<DevPorts, DevFailure> {
+    fn of(options: &DevOptions, nodes: u16) -> Result<DevPorts, DevFailure> {
         let first = options.port.or((!options.free_ports).then_some(KAFKA_PORT));
-        if let Some(first) = first.filter(|first| first.checked_add(options.nodes - 1).is_none()) {
-            return Err(DevFailure::Usage(format!(
-                "--port {first}: with {} nodes, the highest port would exceed 65535",
-                options.nodes
-            )));
+        if let Some(first) = first.filter(|first| first.checked_add(nodes - 1).is_none()) {
+            let why = format!("--port {first}: with {nodes} nodes, the highest port would exceed 65535");
+            return Err(DevFailure::Usage(why));
         }
         let mut reserved = Vec::new();
         let mut port = |fixed: Option<u16>| match fixed {
@@ -189,40 +221,89 @@ impl DevPorts {
         };
         let usual = |port: u16| (!options.free_ports).then_some(port);
         Ok(DevPorts {
-            clients: (0..options.nodes).map(|n| port(first.map(|first| first + n))).collect::<Result<_, _>>()?,
-            controllers: (0..options.nodes).map(|_| port(None)).collect::<Result<_, _>>()?,
+            clients: (0..nodes).map(|n| port(first.map(|first| first + n))).collect::<Result<_, _>>()?,
+            controllers: (0..nodes).map(|_| port(None)).collect::<Result<_, _>>()?,
+            containers: (0..nodes)
+                .filter(|_| options.containers.is_some())
+                .map(|n| port(usual(CONTAINER_PORT + n)))
+                .collect::<Result<_, _>>()?,
             services: SERVICES.iter().map(|(_, number)| port(usual(*number))).collect::<Result<_, _>>()?,
             faults: port(usual(FAULTS_PORT))?,
             reserved,
         })
     }
+
+    fn addresses(&self, directory: &Path, containers: Option<&ContainerAccess>) -> DevAddresses {
+        let node = |(port, id): (&u16, i32)| NodeAddress { id, address: format!("{HOST}:{port}") };
+        let nodes: Vec<NodeAddress> = self.clients.iter().zip(1..).map(node).collect();
+        let url = |port: u16| format!("http://{HOST}:{port}");
+        let shared_url = |port| match containers.filter(|access| !access.bound.is_unspecified()) {
+            Some(access) => format!("http://{}", access.bound_at(port)),
+            None => url(port),
+        };
+        let advertised = |access: &ContainerAccess| AdvertisedAddresses {
+            bootstrap_servers: Vec::from_iter(self.containers.iter().map(|port| access.advertised_at(*port))).join(","),
+            registry_url: format!("http://{}", access.advertised_at(self.services[0])),
+            rest_url: format!("http://{}", access.advertised_at(self.services[1])),
+        };
+        DevAddresses {
+            bootstrap_servers: nodes.iter().map(|node| &*node.address).collect::<Vec<_>>().join(","),
+            registry_url: shared_url(self.services[0]),
+            rest_url: shared_url(self.services[1]),
+            console_url: url(self.services[2]),
+            metrics_url: url(self.services[3]) + "/metrics",
+            faults_url: url(self.faults),
+            data_dir: directory.to_owned(),
+            pid: std::process::id(),
+            nodes,
+            advertised: containers.map(advertised),
+        }
+    }
 }
 
 /// The settings of node `id` that the user cannot change.
-fn decided(id: usize, ports: &DevPorts, data: &str) -> Vec<(&'static str, String)> {
+fn decided(
+    id: usize,
+    ports: &DevPorts,
+    data: &str,
+    containers: Option<&ContainerAccess>,
+) -> Vec<(&'static str, String)> {
     let (client, controller) = (ports.clients[id - 1], ports.controllers[id - 1]);
     let voters: Vec<String> =
         ports.controllers.iter().zip(1..).map(|(port, id)| format!("{id}@{HOST}:{port}")).collect();
+    let second = |address: fn(&ContainerAccess, u16) -> String| {
+        containers
+            .map(|access| format!(",CONTAINERS://{}", address(access, ports.containers[id - 1])))
+            .unwrap_or_default()
+    };
+    let (bound, advertised) = (second(ContainerAccess::bound_at), second(ContainerAccess::advertised_at));
+    let protocol = if containers.is_some() { ",CONTAINERS:PLAINTEXT" } else { "" };
     let mut settings = vec![
         ("node.id", id.to_string()),
         ("process.roles", "broker,controller".into()),
-        ("listeners", format!("PLAINTEXT://{HOST}:{client},CONTROLLER://{HOST}:{controller}")),
-        ("advertised.listeners", format!("PLAINTEXT://{HOST}:{client}")),
-        ("listener.security.protocol.map", "PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT".into()),
+        ("listeners", format!("PLAINTEXT://{HOST}:{client},CONTROLLER://{HOST}:{controller}{bound}")),
+        ("advertised.listeners", format!("PLAINTEXT://{HOST}:{client}{advertised}")),
+        ("listener.security.protocol.map", format!("PLAINTEXT:PLAINTEXT,CONTROLLER:PLAINTEXT{protocol}")),
         ("inter.broker.listener.name", "PLAINTEXT".into()),
         ("controller.listener.names", "CONTROLLER".into()),
         ("controller.quorum.voters", voters.join(",")),
         ("ottla.confirmed.directory.id", "any".into()),
         ("log.dirs", format!("{data}/node-{id}")),
     ];
-    for ((key, _), port) in SERVICES.iter().zip(&ports.services) {
-        settings.push((key, if id == 1 { format!("{HOST}:{port}") } else { String::new() }));
+    for (place, ((key, _), port)) in SERVICES.iter().zip(&ports.services).enumerate() {
+        let address =
+            containers.filter(|_| place < 2).map_or(format!("{HOST}:{port}"), |access| access.bound_at(*port));
+        settings.push((key, if id == 1 { address } else { String::new() }));
     }
     settings
 }
 
 /// The settings of a node, and the warnings about them.
-fn config(options: &DevOptions, decided: Vec<(&'static str, String)>) -> Result<(Config, Vec<String>), String> {
+fn config(
+    options: &DevOptions,
+    nodes: u16,
+    decided: Vec<(&'static str, String)>,
+) -> Result<(Config, Vec<String>), String> {
     let Sources { file, overrides, read_text, .. } = &options.sources;
     let of_file = file.as_ref().and_then(|(_, text)| parse_properties(text).ok()).unwrap_or_default();
     let is_decided = |key: &&String| RIVALS.contains(&key.as_str()) || decided.iter().any(|(own, _)| own == key);
@@ -231,11 +312,13 @@ fn config(options: &DevOptions, decided: Vec<(&'static str, String)>) -> Result<
     if !refused.is_empty() {
         return Err(format!(
             "{}: `ottla dev` sets listeners, node IDs and directories itself. Use --port or --free-ports to change \
-             the ports, and TMPDIR to change the directory. For full control, start a regular broker with `ottla`",
+             the ports, --advertise to admit containers, and --data-dir to choose the directory. For full control, \
+             start a regular broker with `ottla`",
             refused.join(", ")
         ));
     }
-    let defaults = defaults(options.nodes).filter(|(key, _)| given().all(|given| given != key));
+    let is_waived = |key: &str| options.data_dir.is_some() && key == SYNC;
+    let defaults = defaults(nodes).filter(|(key, _)| given().all(|given| given != key) && !is_waived(key));
     let own = defaults.chain(decided).map(|(key, value)| (key.to_owned(), value));
     let overrides = overrides.iter().cloned().chain(own).collect();
     let sources = Sources { file: file.clone(), env: Vec::new(), overrides, read_text: *read_text };
@@ -260,8 +343,17 @@ mod tests {
         let overrides = overrides.iter().map(|(key, value)| (key.to_string(), value.to_string())).collect();
         let sources = Sources { file: Some(("file".into(), file.into())), overrides, ..Sources::default() };
         let machine = Machine { read_text: None, is_file: |_| false, read_kubernetes: None };
-        let options = DevOptions { nodes: 3, port: None, free_ports: false, topics: Vec::new(), sources, machine };
-        DevPlan::of(&Env::real(), options, Path::new("/data"))
+        let options = DevOptions {
+            nodes: Some(3),
+            data_dir: None,
+            containers: None,
+            port: None,
+            free_ports: false,
+            topics: Vec::new(),
+            sources,
+            machine,
+        };
+        DevPlan::of(&Env::real(), options, Path::new("/data"), None)
     }
 
     #[test]

@@ -305,6 +305,16 @@ impl Server {
     }
 }
 
+/// As [`Server::start_throwaway`], for a broker whose data is kept: its metadata is synced.
+pub fn start_durable<'a>(
+    env: Env,
+    start: Start,
+    seen: &'a (dyn Fn(&Arc<Services>) + Sync),
+    given_up: BoxFuture<'a, ()>,
+) -> BoxFuture<'a, Result<Server, String>> {
+    Server::start_on_disks((env, start), |store| store, seen, given_up)
+}
+
 /// Waits until the broker is unfenced and its partitions have their roles. Before that, a consumer would see the high
 /// watermarks that were last stored, and miss the last records from before a crash.
 async fn until_leading(lifecycle: &LifecycleHandle, services: &Services) -> Result<(), String> {

@@ -14,6 +14,7 @@
 //! * [`records`]: converting between lines of text and records.
 //! * [`redrive`]: returning dead-letter records to their original topics.
 //! * [`remote_registry`]: the subjects and schemas of a schema registry.
+//! * [`seed`]: loading topics, schemas and records from a directory, for `ottla dev`.
 //! * [`topic_restore`]: restoring one topic from backups into a running cluster.
 //! * [`upgrade`]: the status of a rolling upgrade, and its finalization.
 //!
@@ -32,5 +33,6 @@ pub mod receipt;
 pub mod records;
 pub mod redrive;
 pub mod remote_registry;
+pub mod seed;
 pub mod topic_restore;
 pub mod upgrade;

@@ -68,7 +68,6 @@ def test_wrong_starts(work: Path) -> None:
             (["a.b", "a_b"], 1, "a_b"),
             (["-o", "num.partitions=many"], 2, "num.partitions"),
             (["-o", f"log.dirs={work}"], 2, "log.dirs"),
-            (["--data-dir", str(work)], 2, "--data-dir"),
             (["no/topic"], 2, "no/topic"),
         ]:
             done = ottla(work, "dev", "--free-ports", *words)

@@ -13,6 +13,8 @@ export interface StartOptions {
   settings?: Readonly<Record<string, string | number | boolean>>;
   /** The path of a server.properties file. */
   config?: string;
+  /** The path of a directory with topics, schemas and records, as for `ottla dev --seed`. */
+  seed?: string;
   /** The startup timeout in milliseconds. Default: 30,000. */
   timeoutMs?: number;
 }

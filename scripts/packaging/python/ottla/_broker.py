@@ -3,7 +3,7 @@
 from __future__ import annotations
 
 import os
-from collections.abc import Mapping
+from collections.abc import Iterable, Mapping
 from dataclasses import dataclass
 from typing import Any
 
@@ -11,22 +11,26 @@ from ._faults import Faults
 from ._process import Process
 
 
-def start(*topics: str, nodes: int = 1, settings: Mapping[str, str | int | float | bool] | None = None,
-          config: str | os.PathLike[str] | None = None, timeout_s: float = 30) -> Broker:
+def start(*names: str, topics: Iterable[str] = (), nodes: int = 1,
+          settings: Mapping[str, str | int | float | bool] | None = None, config: str | os.PathLike[str] | None = None,
+          seed: str | os.PathLike[str] | None = None, timeout_s: float = 30) -> Broker:
     """Starts a broker on free ports, and returns when it is ready. Raises `OttlaError` if it does not start.
 
-    `topics` are the topics to create, each as "NAME" or "NAME:PARTITIONS". `settings` are server.properties settings,
-    and `config` is the path of a server.properties file.
+    `names` and `topics` are the topics to create, each as "NAME" or "NAME:PARTITIONS". `settings` are server.properties
+    settings, and `config` is the path of a server.properties file. `seed` is a directory for `ottla dev --seed`.
     """
     arguments = [f"--nodes={nodes}"]
     if config is not None:
         arguments.append(f"--config={os.fspath(config)}")
+    if seed is not None:
+        arguments.append(f"--seed={os.fspath(seed)}")
     for key, value in (settings or {}).items():
         arguments.append(f"--override={key}={str(value).lower() if isinstance(value, bool) else value}")
-    for topic in topics:
+    names += (topics,) if isinstance(topics, str) else tuple(topics)
+    for topic in names:
         if not isinstance(topic, str):
             raise TypeError(f'pass each topic as a separate string, as in start("orders:3", "payments"), not {topic!r}')
-    process = Process([*arguments, "--", *topics])
+    process = Process([*arguments, "--", *names])
     try:
         return Broker(process, process.wait_until_ready(timeout_s))
     except BaseException:

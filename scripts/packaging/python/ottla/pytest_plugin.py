@@ -39,7 +39,7 @@ def ottla_shared_broker(request: pytest.FixtureRequest, ottla_session_broker: Br
 
 
 def pytest_configure(config: pytest.Config) -> None:
-    config.addinivalue_line("markers", "ottla(*topics, nodes, settings, config, timeout_s): options for ottla_broker")
+    config.addinivalue_line("markers", "ottla(*topics, **options): the arguments of ottla.start for ottla_broker")
 
 
 @pytest.hookimpl(hookwrapper=True)
