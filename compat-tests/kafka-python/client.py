@@ -93,6 +93,9 @@ class PureConsumer:
 
     def subscribe(self, topic):
         self.inner.subscribe([topic])
+        # A member that joins before it has the topic's metadata rejoins at once. If that rejoin completes between two
+        # polls, kafka-python 3.0.11 drops its result, and never sends another heartbeat.
+        self.inner.partitions_for_topic(topic)
 
     def assign(self, places):
         self.inner.assign([TopicPartition(topic, partition) for topic, partition, _ in places])
