@@ -33,7 +33,7 @@ def test_planted_parameters() -> None:
     page = console.get("/topics/input-planted/delete?name=input-planted")
     assert b'name="name" value=""' in page.body, page
     setting = "/topics/input-planted/settings/retention.ms"
-    assert b"has not been saved" in console.post(setting + "?confirm=true", b"value=3", kind=FORM).body
+    assert b"has not been saved" in console.post(setting + "?preview=false", b"value=3&preview=true", kind=FORM).body
     assert console.post(setting + "?reset=true", b"value=1234567890", kind=FORM).status == 303
     until("the new value", lambda: b"1234567890" in console.get(setting).body)
     answer = console.post("/topics/input-planted/records/new", b"headers=" + b"a:%0A" * 10_001, kind=FORM)

@@ -101,7 +101,7 @@ def test_units_and_the_preview_of_shorter_retention() -> None:
         leave(tab, "Cancel")
         assert _setting("retained", "retention.ms") == str(7 * DAY_MS)
         _save(tab, "retention.bytes", "1 KiB")
-        tab.shows("larger than 1.0 KiB will be deleted", "KiB in 1 partition")
+        tab.shows("When a partition exceeds 1.0 KiB", "KiB from 1 partition")
         _save(tab, "cleanup.policy", "compact,delete")
         tab.shows("Compaction will delete")
         _save(tab, "retention.ms", "3 d")

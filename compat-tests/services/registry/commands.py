@@ -196,7 +196,7 @@ def test_manual(work: Path) -> None:
         follow(copying.replace("http://old-registry:8081", first.url("registry")), second)
         old, new = (Registry(site).read("/schemas?subjectPrefix=:*:") for site in (first, second))
         same([one | {"ts": 0} for one in new], [one | {"ts": 0} for one in old])
-        same(Registry(second).add("new", avro("a")), 3)
+        same(Registry(second).add("new", avro("a")), 1 + max(one["id"] for one in old))
     login = "org.apache.kafka.common.security.plain.PlainLoginModule required"
     users = f'{login} username="admin" password="admin-secret" user_admin="admin-secret" user_alice="alice-secret"'
     settings = {"listener.name.clients.plain.sasl.jaas.config": f'{users} user_reader="reader-secret";'}
