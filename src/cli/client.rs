@@ -20,7 +20,7 @@ use ottla_base::phrases::printable;
 use ottla_client::{Address, ClientError, Connector, KafkaClient, RetryPolicy};
 use ottla_config::{ClientSettings, JavaOptions, parse_properties, security_values};
 use ottla_peer::HTTP_PORT;
-use ottla_security::aws_iam;
+use ottla_security::{aws_iam, jaas};
 use ottla_tier_store::with_iam_login;
 use ottla_tools::kafka_tools::Entry;
 
@@ -85,9 +85,13 @@ impl ClientArgs {
     pub(super) async fn connect(&self, env: &Env) -> Result<KafkaClient, String> {
         let properties = self.properties()?;
         let client = properties.connect(env, &self.bootstrap_server, SHORT_WAIT).await?;
-        let (client_id, principal) = (properties.client_id().to_owned(), properties.principal());
-        denials::watch(WatchedClient { client: client.clone(), client_id, principal });
-        Ok(client)
+        Ok(properties.watched(client, properties.client_id()))
+    }
+
+    /// A client with a fixed client ID, which connects at its first request. Must run inside a runtime.
+    pub(super) fn client_as(&self, env: &Env, client_id: &str) -> Result<KafkaClient, String> {
+        let (connector, bootstrap) = self.read(env)?;
+        Ok(self.properties()?.watched(KafkaClient::new(connector, bootstrap, client_id), client_id))
     }
 
     /// What opens connections, and the addresses to begin with. Must run inside a runtime.
@@ -204,6 +208,16 @@ impl ClientProperties {
         Ok(client)
     }
 
+    /// Registers `client`, so that its authorization errors are explained if the command fails.
+    fn watched(&self, client: KafkaClient, client_id: &str) -> KafkaClient {
+        denials::watch(WatchedClient {
+            client: client.clone(),
+            client_id: client_id.into(),
+            principal: self.principal(),
+        });
+        client
+    }
+
     fn client_id(&self) -> &str {
         self.values.get("client.id").map_or(CLIENT_ID, |id| id.trim())
     }
@@ -213,9 +227,8 @@ impl ClientProperties {
         if self.get("security.protocol").is_none_or(|name| name.eq_ignore_ascii_case("PLAINTEXT")) {
             return Some("User:ANONYMOUS".into());
         }
-        let login = self.get("sasl.jaas.config").filter(|login| !login.contains("tokenauth"))?;
-        let (name, _) = login.split_once("username=\"")?.1.split_once('"')?;
-        (!name.contains(['$', '\\'])).then(|| format!("User:{name}"))
+        let (name, _) = sasl_credentials(&self.values)?;
+        (!name.contains('$')).then(|| format!("User:{name}"))
     }
 
     /// Puts the name of the file before an error. If the error begins with a property, also names its line.
@@ -224,6 +237,12 @@ impl ClientProperties {
         let line = line.map(|line| format!(" (line {line})")).unwrap_or_default();
         self.file.as_ref().map_or_else(|| why.to_owned(), |file| format!("{}: {why}{line}", file.display()))
     }
+}
+
+/// The user name and password for PLAIN or SCRAM. A delegation token is neither.
+pub(super) fn sasl_credentials(values: &BTreeMap<String, String>) -> Option<(String, String)> {
+    let login = jaas::entry(values.get("sasl.jaas.config")?).ok().filter(|it| it.option("tokenauth").is_none())?;
+    Some((login.option("username")?.to_owned(), login.option("password")?.to_owned()))
 }
 
 /// A client for a command with the flags of one of Kafka's tools, and all its properties. `properties` win over `file`.

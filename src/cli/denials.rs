@@ -2,19 +2,21 @@
 //!
 //! Invariant: a broker is asked only after it has denied a request, and it decides what the user may see.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::time::Duration;
 
 use super::print_error;
 use ottla_admin::refusals::RefusedRequest;
 use ottla_base::phrases::printable;
 use ottla_client::{ClientError, KafkaClient, take_denial};
+use ottla_wire::schema::api_name;
 
 const LOOKUP_TIMEOUT: Duration = Duration::from_secs(4);
 
 thread_local! {
     /// The clients of the command that runs on this thread.
     static WATCHED: RefCell<Vec<WatchedClient>> = const { RefCell::new(Vec::new()) };
+    static REQUIRED: Cell<Option<&'static str>> = const { Cell::new(None) };
 }
 
 /// A client, and who it is as far as its properties tell.
@@ -26,6 +28,12 @@ pub(super) struct WatchedClient {
 
 pub(super) fn watch(client: WatchedClient) {
     WATCHED.with_borrow_mut(|watched| watched.push(client));
+}
+
+/// Names the permission on a topic that an administrative command requires. If its first Metadata request is denied,
+/// the broker would otherwise suggest the ACLs of a producer or a consumer.
+pub(super) fn require(permission: &'static str) {
+    REQUIRED.set(Some(permission));
 }
 
 /// Releases the watched clients. If the command has failed, first explains the last request that was denied to each.
@@ -45,7 +53,11 @@ impl WatchedClient {
                 // A request for a producer ID names no topic, so the broker's remedy guesses one from earlier requests.
                 let is_guess = row.resource_type == "CLUSTER"
                     && row.remedies.iter().flat_map(|it| &it.commands).any(|it| it.contains("--topic"));
-                let remedies = if is_guess { Vec::new() } else { remedy_lines(row) };
+                let remedies = match REQUIRED.get().filter(|_| row.api == "Metadata") {
+                    Some(permission) => vec![format!("This command requires {permission} on the topic.")],
+                    None if is_guess => Vec::new(),
+                    None => remedy_lines(row),
+                };
                 std::iter::once(format!("{}.", row.reason)).chain(remedies).collect()
             }
             None => {
@@ -56,8 +68,9 @@ impl WatchedClient {
     }
 
     fn is_about(&self, denial: &ClientError, row: &RefusedRequest) -> bool {
-        let ClientError::Refused { refusal, .. } = denial else { return false };
+        let ClientError::Refused { refusal, api, .. } = denial else { return false };
         !row.is_allowed_now
+            && api_name(*api).is_none_or(|name| name == row.api)
             && row.client_id == self.client_id
             && row.error == refusal.code.name()
             && self.principal.as_ref().is_none_or(|principal| *principal == row.principal)

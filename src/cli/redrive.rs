@@ -10,7 +10,6 @@ use super::grammar::TopicArg;
 use super::output::print_json;
 use super::{print_error, print_line, refuse};
 use ottla_base::phrases::printable;
-use ottla_client::Address;
 use ottla_tools::redrive::{self, Filter, RedrivePlan, RedriveReport};
 
 /// Send records from a dead-letter topic back to their original topics.
@@ -83,12 +82,12 @@ pub(super) struct Redrive {
 impl Redrive {
     pub(super) fn run(&self) -> ExitCode {
         run_client(async |env| {
-            let (connector, bootstrap) = match self.client.read(&env) {
-                Ok(read) => read,
+            let client = match self.client.client_as(&env, "ottla-redrive") {
+                Ok(client) => client,
                 Err(why) => return refuse(&format!("redrive: {why}"), 2),
             };
             let mut note = |line: &str| print_error(line);
-            let (report, ended) = redrive::run(connector, &self.plan(bootstrap), &mut note).await;
+            let (report, ended) = redrive::run(&client, &self.plan(), &mut note).await;
             if ended.is_ok() || report.sent() + report.refused() > 0 {
                 if self.json { print_json(&self.report_json(&report)) } else { print_line(&report) }
             }
@@ -110,10 +109,9 @@ impl Redrive {
         })
     }
 
-    fn plan(&self, bootstrap: Vec<Address>) -> RedrivePlan {
+    fn plan(&self) -> RedrivePlan {
         RedrivePlan {
             is_from_console: false,
-            bootstrap,
             memory: self.memory.clone().unwrap_or_else(|| format!("redrive-{}", self.topic.name())),
             topic: self.topic.name().to_owned(),
             to: self.to.clone(),

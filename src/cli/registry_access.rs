@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::client::{ClientArgs, ClientProperties};
+use super::client::{ClientArgs, ClientProperties, sasl_credentials};
 use super::streaming::warn;
 use super::{environment, read_text};
 use ottla_base::env::Env;
@@ -119,13 +119,25 @@ async fn discover(client: &KafkaClient, properties: &ClientProperties) -> Result
     let is_encrypted = properties.get("security.protocol").is_some_and(|name| name.to_uppercase().ends_with("SSL"));
     let Some((url, cluster_id)) = built_in_registry(client, is_encrypted).await else { return Ok(None) };
     // Nobody has asked for the credentials of a TLS profile to be sent in the clear.
-    let registry = match is_encrypted && url.starts_with("http:") {
+    let mut registry = match is_encrypted && url.starts_with("http:") {
         true => registry_of(client.env(), &url, &BTreeMap::new())?,
         false => registry_by(client.env(), &url, properties)?,
     };
+    if registry.authorization.is_none() && may_reuse_password(properties, &url) {
+        let credentials = sasl_credentials(&properties.resolved()?);
+        registry.authorization = credentials.map(|(user, password)| basic_login(&user, &password));
+    }
     // If a broker's port is forwarded, as from a container, the registry's port may belong to another cluster.
     let serves = client.env().timeout(IDENTITY_TIMEOUT, registry.cluster_id()).await.flatten();
     Ok(serves.is_none_or(|id| id == cluster_id).then_some(registry))
+}
+
+/// The built-in registry has the same users as the brokers. It gets the SASL password only if that exposes the password
+/// no more than the connection to the broker does.
+fn may_reuse_password(properties: &ClientProperties, url: &str) -> bool {
+    let is = |key: &str, value: &str| properties.get(key).is_some_and(|it| it.eq_ignore_ascii_case(value));
+    let is_sent_in_clear = is("security.protocol", "SASL_PLAINTEXT") && is("sasl.mechanism", "PLAIN");
+    is_sent_in_clear || is("security.protocol", "SASL_SSL") && url.starts_with("https:")
 }
 
 /// The URL of the registry of an Ottla broker and the ID of its cluster, if the client may read the broker's settings.
@@ -180,14 +192,10 @@ pub(super) fn registry_of(env: &Env, urls: &str, values: &BTreeMap<String, Strin
     let in_url = in_url.map(|text| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned());
     let user_info = match get("basic.auth.credentials.source").map(str::to_uppercase).as_deref() {
         Some("SASL_INHERIT") => {
-            let why = "basic.auth.credentials.source=SASL_INHERIT requires sasl.username and sasl.password. \
-                       Either set both, or remove that property and set basic.auth.user.info";
-            Some(
-                get("sasl.username")
-                    .zip(get("sasl.password"))
-                    .map(|(user, password)| format!("{user}:{password}"))
-                    .ok_or(why)?,
-            )
+            let why = "basic.auth.credentials.source=SASL_INHERIT requires a SASL user name and password. \
+                       Either set them, or remove that property and set basic.auth.user.info";
+            let (user, password) = sasl_credentials(values).ok_or(why)?;
+            Some(format!("{user}:{password}"))
         }
         _ => get("basic.auth.user.info").map(str::to_owned).or(in_url),
     };

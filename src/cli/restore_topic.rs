@@ -77,27 +77,25 @@ impl RestoreTopic {
         let measure = || (done_bytes.load(Ordering::Relaxed), total_bytes.load(Ordering::Relaxed));
         let mut ended = None;
         let restore = async |env| {
-            let cluster = match self.client.read(&env) {
-                Ok(cluster) => cluster,
+            let client = match self.client.client_as(&env, ottla_records::restored::CLIENT_ID) {
+                Ok(client) => client,
                 Err(why) => return refuse(&format!("restore-topic: {why}"), 2),
             };
             let restored = async {
                 let mut backup = TopicBackup::open_with_keys(&self.backups, &self.topic, !self.no_groups, &keys)?;
-                let client = KafkaClient::new(cluster.0.clone(), cluster.1.clone(), "ottla-cli");
                 leave_out_erased(&client, &mut backup, [&self.topic, self.name()]).await?;
                 backup.settings.extend(self.settings.iter().cloned());
                 total_bytes.store(backup.logs.iter().map(|log| log.bytes).sum(), Ordering::Relaxed);
-                Ok((TopicRestore::new(cluster, &backup, self.name(), &done_bytes).run().await?, backup))
+                Ok((TopicRestore::new(client.clone(), &backup, self.name(), &done_bytes).run().await?, backup))
             };
-            ended = Some(restored.await);
+            match restored.await {
+                Ok(outcome) => ended = Some(outcome),
+                Err::<_, String>(why) => return refuse(&format!("restore-topic: {why}"), 1),
+            }
             ExitCode::SUCCESS
         };
         let code = with_progress("restore-topic", measure, || run_client(restore));
-        match ended {
-            None => code,
-            Some(Ok((restored, backup))) => self.report(&restored, &backup),
-            Some(Err::<_, String>(why)) => refuse(&format!("restore-topic: {why}"), 1),
-        }
+        ended.map_or(code, |(restored, backup)| self.report(&restored, &backup))
     }
 
     fn name(&self) -> &str {

@@ -6,6 +6,7 @@ use clap::Subcommand;
 use serde_json::json;
 
 use super::client::ClientArgs;
+use super::denials;
 use super::grammar::TopicListArgs;
 use super::output::{print_json, print_table, warn_of_silent};
 use super::topic_changes::{AlterTopicsArgs, CreateTopicsArgs, DeleteRecordsArgs, DeleteTopicsArgs, TopicChange};
@@ -34,6 +35,12 @@ pub(super) enum TopicVerb {
 impl TopicVerb {
     pub(super) async fn run(&self, env: &Env, cluster: &ClientArgs, json: bool) -> Result<(), String> {
         let client = cluster.connect(env).await?;
+        denials::require(match self {
+            TopicVerb::List { .. } | TopicVerb::Describe(_) => "Describe",
+            TopicVerb::Create(_) => "Create and Describe",
+            TopicVerb::Alter(_) => "Describe, and AlterConfigs (for settings) or Alter (for partitions)",
+            TopicVerb::Delete(_) | TopicVerb::DeleteRecords(_) => "Delete",
+        });
         let change = TopicChange { client: &client, cluster: cluster.cluster_name(), json };
         match self {
             TopicVerb::List { internal } => list(&client, *internal, json).await,

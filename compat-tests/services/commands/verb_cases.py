@@ -83,6 +83,9 @@ def test_a_denial_is_explained(work: Path) -> None:
                                    ("groups describe billing", "nobody", "billing"), ("acls", "nobody", "Describe")):
             explanation = site.ottla(*line.split(), user=user, given=b"v", code=1).split("\n", 1)[1]
             assert reason in explanation and f"ottla acls add --principal User:{user}" in explanation, explanation
+        said = site.ottla("topics", "delete", "payments", "-y", user="nobody", code=1)
+        assert "requires Delete on the topic" in said and "producing" not in said, said
+        assert "No ACL grants User:nobody Describe" in site.ottla("redrive", "payments", user="nobody", code=1)
         assert "No ACL grants User:reader Write" in site.ottla("produce", "payments", user="reader", given=b"v", code=1)
         assert site.ottla("consume", "missing", user="reader", code=1).count("\n") == 1
         assert "ottla acls" not in site.ottla("kafka-console-consumer", "--topic", "payments", user="nobody", code=1)

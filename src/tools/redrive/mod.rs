@@ -37,7 +37,7 @@ use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::pacing::time_at_rate;
-use ottla_client::{CommittedOffset, Connector, IdempotentProducer, KafkaClient, is_fault_of_records};
+use ottla_client::{CommittedOffset, IdempotentProducer, KafkaClient, is_fault_of_records};
 use ottla_records::BatchBuilder;
 use ottla_records::compression::Codec;
 
@@ -85,12 +85,12 @@ struct RedriveRun<'a> {
 /// Sends back what the plan picks. `note` is told every second how far it is. The error says why the run has ended
 /// early; what the report counts as sent is sent nevertheless.
 pub async fn run(
-    connector: Connector,
+    client: &KafkaClient,
     plan: &RedrivePlan,
     note: &mut (dyn FnMut(&str) + Send),
 ) -> (RedriveReport, Result<(), String>) {
-    let env = connector.env().clone();
-    let (client, mut noted) = (KafkaClient::new(connector, plan.bootstrap.clone(), "ottla-redrive"), env.now());
+    let env = client.env();
+    let mut noted = env.now();
     let mut watch = |RedriveProgress { looked_at, total, sent, is_first_run }| {
         if looked_at == 0 && is_first_run && !plan.again && total > 0 {
             note(&format!(
@@ -103,10 +103,10 @@ pub async fn run(
         }
         ControlFlow::Continue(())
     };
-    run_as(&client, plan, &RedriveScope::default(), &mut watch).await
+    run_as(client, plan, &RedriveScope::default(), &mut watch).await
 }
 
-/// As [`run`], with the rights of `client`, and without the plan's `bootstrap`. `watch` is told how far the run is at
+/// As [`run`], within `scope`. `watch` is told how far the run is at
 /// its start and whenever all that was sent is remembered, and may end it there.
 pub async fn run_as(
     client: &KafkaClient,

@@ -5,12 +5,10 @@ use std::ops::Range;
 
 use super::origin::LetterOrigin;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::Address;
 
 /// What is to be sent back.
 #[derive(Clone, Default, Debug)]
 pub struct RedrivePlan {
-    pub bootstrap: Vec<Address>,
     /// The topic with the dead letters.
     pub topic: String,
     /// Where everything goes, instead of the original topics.

@@ -22,9 +22,9 @@ use self::batches::RestoredBatches;
 use self::live_topic::{LiveTopic, TopicShape};
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
-use ottla_client::{Address, Connector, KafkaClient, RetryPolicy};
+use ottla_client::{KafkaClient, RetryPolicy};
 use ottla_offline::{LogCopy, TopicBackup};
-use ottla_records::restored::{CLIENT_ID, RestoredBatch};
+use ottla_records::restored::RestoredBatch;
 use ottla_records::{BatchHeader, RecordChoice};
 
 /// About the bytes of one request.
@@ -68,15 +68,16 @@ pub struct TopicRestore<'a> {
 }
 
 impl<'a> TopicRestore<'a> {
-    /// A run that restores `backup` as the topic `name`.
+    /// A run that restores `backup` as the topic `name`. `client` must have the ID
+    /// [`ottla_records::restored::CLIENT_ID`].
     pub fn new(
-        (connector, bootstrap): (Connector, Vec<Address>),
+        client: KafkaClient,
         backup: &'a TopicBackup,
         name: &'a str,
         done_bytes: &'a AtomicU64,
     ) -> TopicRestore<'a> {
-        let env = connector.env().clone();
-        let live = LiveTopic { client: KafkaClient::new(connector, bootstrap, CLIENT_ID), name };
+        let env = client.env().clone();
+        let live = LiveTopic { client, name };
         let deletes = backup.settings.get("cleanup.policy").is_none_or(|policy| policy.contains("delete"));
         let retention_ms = backup.settings.get("retention.ms").and_then(|text| text.trim().parse().ok());
         let retention_ms = Some(retention_ms.unwrap_or(DEFAULT_RETENTION_MS)).filter(|ms| deletes && *ms >= 0);
