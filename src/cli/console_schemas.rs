@@ -10,6 +10,7 @@ use serde_json::Value;
 
 use super::read_text;
 use super::registry_access::{LOCAL_REGISTRY, is_registry_property, registry_of};
+use super::streaming::warn;
 use ottla_base::env::Env;
 use ottla_schemas::{JsonStyle, SchemaRef, SchemaType};
 use ottla_tools::records::{
@@ -26,6 +27,9 @@ impl SchemaProperties<'_> {
     /// The view of a consumer, and what separates a schema ID from its key or value if IDs are printed.
     pub(super) fn view(&mut self, env: &Env) -> Result<(RecordView, Option<String>), String> {
         let mut view = RecordView::new(env, self.schemas(env)?, |_| ());
+        if take_switch(self.0, "preserve.json.field.name", false) {
+            warn("preserve.json.field.name is not supported: Protobuf fields are printed with their JSON names");
+        }
         // Confluent's formatter ignores it.
         self.0.remove("value.deserializer");
         let is_printed =

@@ -191,7 +191,7 @@ impl ConsumeArgs {
             let view =
                 printer.view.insert(RecordView::new(env, self.registry.schemas(&self.client, &client).await?, warn));
             view.decodes = self.output.printed_parts().map(|is_printed| is_printed && self.decode);
-            view.conditions.clone_from(&self.conditions);
+            view.filter_by(&self.conditions);
         } else if self.registry.registry_url.is_some() {
             warn("--registry-url has no effect without --decode or --where");
         }
@@ -210,7 +210,9 @@ impl ConsumeArgs {
             let settings = Consumption::member_settings(group, reset, plan.visible);
             consumption.of_group([client, second], settings, plan.topics).await
         });
-        Ok(match until_signal(env, signals, &stop, consumed).await {
+        let outcome = until_signal(env, signals, &stop, consumed).await;
+        consumption.warn_of_missing_fields();
+        Ok(match outcome {
             (Ok(ConsumeEnd::Stopped), Some(signal)) if has_end => signal,
             (Ok(_), _) => ExitCode::SUCCESS,
             (Err(why), _) => complain(&why),

@@ -93,11 +93,7 @@ pub(super) struct DevArgs {
 }
 
 impl DevArgs {
-    pub(super) fn run(&self, mut sources: Sources, data_dir: Option<PathBuf>) -> ExitCode {
-        if data_dir.is_some() {
-            // For other commands, --data-dir is the first override: log.dirs. Here it is the parent of each node's.
-            sources.overrides.remove(0);
-        }
+    pub(super) fn run(&self, sources: Sources, data_dir: Option<PathBuf>) -> ExitCode {
         let watched = self.exit_with_parent.map(WatchedProcess::new);
         let mut seed = match self.seed.as_deref().map(|directory| Seed::read(directory, read_text)).transpose() {
             Ok(seed) => seed.unwrap_or_default(),

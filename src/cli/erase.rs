@@ -19,7 +19,7 @@ use ottla_base::timestamps::timestamp_text;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_jobs;
 use ottla_tools::receipt::{Receipt, job_text};
-use ottla_tools::records::{JsonKeys, LoadedSchema};
+use ottla_tools::records::{JsonKeys, LoadedSchema, has_serialized_keys};
 
 /// What it costs to retire the keys of a topic.
 pub(super) const PRICE_OF_RETIRING: &str = "Retiring a topic's encryption keys re-encrypts the whole topic with \
@@ -173,6 +173,14 @@ impl EraseArgs {
             }
             versions => versions?,
         };
+        let is_text = |key: &Vec<u8>| !key.starts_with(&[0]);
+        if versions.is_empty() && keys.iter().any(is_text) && has_serialized_keys(client, topic).await {
+            return Err(format!(
+                "the keys in topic {topic} are serialized with a schema, but no schema of subject {topic}-key is \
+                 available, so the job would miss them. Nothing was changed. Specify the schema registry with \
+                 --registry-url, or specify the keys' bytes with --hex"
+            ));
+        }
         let (mut misfits, mut json_keys) = (0, JsonKeys::default());
         for key in keys.iter().filter(|_| !versions.is_empty()) {
             let (before, text) = (forms.len(), String::from_utf8_lossy(key));

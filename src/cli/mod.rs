@@ -190,14 +190,19 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
     };
     let is_broker = matches!(cli.command, None | Some(Command::Start));
     if let Some(Command::Dev(dev)) = &cli.command {
-        return match sources(&cli, Vec::new()) {
+        // Here, --data-dir is not log.dirs, but the parent of each node's directory.
+        return match sources(&cli, None, Vec::new()) {
             Ok(sources) => dev.run(sources, cli.data_dir.clone()),
             Err(refusal) => refuse(&refusal, 2),
         };
     }
     unused_flags::settle_broker_flags(&cli);
     let signals = Signals::end_the_process(is_broker);
-    let load = || Ok(Config::load_on(sources(&cli, environment())?, MACHINE).map_err(|e| e.to_string())?.config);
+    let load = || {
+        Ok(Config::load_on(sources(&cli, cli.data_dir.as_deref(), environment())?, MACHINE)
+            .map_err(|e| e.to_string())?
+            .config)
+    };
     match &cli.command {
         Some(Command::Docs { document }) => return print_document(document),
         Some(Command::Text { file }) => return print_file(file),
@@ -216,7 +221,7 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
     }
     let environment = environment();
     let cluster_id = ottla_config::cluster_id(&environment);
-    let sources = sources(&cli, environment);
+    let sources = sources(&cli, cli.data_dir.as_deref(), environment);
     let loaded = match sources.and_then(|sources| Config::load_on(sources, MACHINE).map_err(|e| e.to_string())) {
         Ok(loaded) => loaded,
         Err(refusal) if matches!(cli.command, Some(Command::Storage(_))) => return refuse(&refusal, 1),
@@ -247,9 +252,9 @@ fn explain(wrong: &clap::Error, is_kafkas: bool) -> ExitCode {
     }
 }
 
-fn sources(cli: &Cli, env: Vec<(String, String)>) -> Result<Sources, String> {
+fn sources(cli: &Cli, log_dirs: Option<&Path>, env: Vec<(String, String)>) -> Result<Sources, String> {
     let mut overrides = Vec::new();
-    if let Some(directory) = &cli.data_dir {
+    if let Some(directory) = log_dirs {
         let text = directory.to_str().ok_or_else(|| format!("--data-dir {}: not valid UTF-8", directory.display()))?;
         overrides.push(("log.dirs".to_owned(), text.to_owned()));
     }

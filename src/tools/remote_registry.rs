@@ -110,6 +110,15 @@ impl RemoteRegistry {
         self.ask(&format!("/schemas/ids/{id}{subject}"), None).await
     }
 
+    /// As [`RemoteRegistry::by_id`], but the schema may belong to another subject, as with RecordNameStrategy or a
+    /// copied topic.
+    pub async fn by_id_for(&self, id: u32, subject: &str) -> Result<Value, RemoteFailure> {
+        match self.by_id(id, Some(subject)).await {
+            Err(failure) if failure.is_not_found() => self.by_id(id, None).await,
+            found => found,
+        }
+    }
+
     pub async fn by_guid(&self, guid: &str) -> Result<Value, RemoteFailure> {
         self.ask(&format!("/schemas/guids/{}", encoded(guid)), None).await
     }
@@ -128,10 +137,7 @@ impl RemoteRegistry {
 
     /// Adds the schema with this ID to a subject, unless the subject has it.
     pub async fn register_by_id(&self, subject: &str, id: u32) -> Result<Value, RemoteFailure> {
-        let mut found = match self.by_id(id, Some(subject)).await {
-            Err(failure) if failure.is_not_found() => self.by_id(id, None).await?,
-            found => found?,
-        };
+        let mut found = self.by_id_for(id, subject).await?;
         let fields =
             ["schema", "schemaType", "references", "metadata", "ruleSet"].map(|name| (name, found[name].take()));
         let body = Value::from_iter(fields.into_iter().filter(|(_, value)| !value.is_null()));

@@ -75,6 +75,8 @@ def test_a_librdkafka_profile_selects_brokers_and_registry(work: Path) -> None:
         shop.ottla("produce", "orders", "--encode", given='{"id":7}', profile=profile)
         profile.write_text("\n".join(lines[:-1]))
         assert shop.ottla("consume", "orders", "--until", "end", "--decode", profile=profile).lines == [{"id": 7}]
+        profile.write_text("\n".join(lines[:-2]))
+        assert shop.ottla("consume", "orders", "--until", "end", "--decode", profile=profile).lines == [{"id": 7}]
         profile.write_text("\n".join([*lines[:-1], "schema.registry.url=https://127.0.0.1:1"]))
         other = ["--url", site.url("registry"), "--ca-file", site.authority]
         assert "--user" in shop.ottla("schemas", "list", *other, profile=profile, code=3).err, "the password was sent"
@@ -100,3 +102,32 @@ def test_a_timestamp_may_have_a_blank_before_the_time(shop: Shop) -> None:
     shop.create("blank")
     shop.ottla("produce", "blank", "--json", given='{"value":"v","timestamp":"2020-01-01 01:00:00+01:00"}')
     assert [message.timestamp()[1] for message in shop.stored("blank")] == [1_577_836_800_000]
+
+
+def test_a_scram_password_is_not_sent_in_clear_text(work: Path) -> None:
+    """Without the key schemas, `erase` would report success and erase nothing."""
+    with Site(work, secured=True) as site:
+        shop, profile = Shop(site), work / "scram.properties"
+        shop.register("people-key", '"string"')
+        shop.ottla("produce", "people", "--encode", "-K", ":", given="alice:a\n")
+        shop.ottla("users", "create", "admin", "--password", "scram-secret")
+        profile.write_text(f"bootstrap.servers={site.bootstrap}\nsecurity.protocol=SASL_PLAINTEXT\n"
+                           "sasl.mechanism=SCRAM-SHA-256\nsasl.username=admin\nsasl.password=scram-secret\n")
+        said = shop.ottla("erase", "people", "--key", "alice", profile=profile, code=1).err
+        assert "set basic.auth.user.info" in said and "Nothing was changed" in said, said
+        assert shop.ottla("erase", "--list", "--json").lines == [[]]
+
+
+def test_a_misspelled_field_is_reported(shop: Shop) -> None:
+    shop.write("fields", [{"value": '{"n":1}'}, {"value": '{"n":2,"amount":5}'}])
+    read = ("consume", "fields", "--until", "end", "--where")
+    assert "no record has the field amuont in its value (checked 2 records)" in shop.ottla(*read, "amuont > 1").err
+    assert "no record has the header trace" in shop.ottla(*read, "header.trace != 1").err
+    assert shop.ottla(*read, "amount > 9").err == ""
+
+
+def test_numeric_keys_are_not_taken_for_schema_ids(shop: Shop) -> None:
+    shop.create("longs")
+    shop.write("longs", [{"key": (number << 24).to_bytes(8), "value": "v"} for number in range(1, 100)])
+    read = shop.ottla("consume", "longs", "--until", "end", "--decode", "--json")
+    assert len(read.lines) == 99 and read.err == ""

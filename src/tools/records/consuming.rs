@@ -64,6 +64,13 @@ impl Consumption {
         self.printed
     }
 
+    /// Warns about the conditions whose field no record had. Call it when the run has ended.
+    pub fn warn_of_missing_fields(&mut self) {
+        if let Some(view) = self.printer.as_mut().and_then(|printer| printer.view.as_mut()) {
+            view.warn_of_missing_fields(1);
+        }
+    }
+
     /// Prints ranges. A timeout is an error if records may be missing. `warn` gets what the reader has survived.
     pub async fn of_ranges(
         &mut self,

@@ -12,6 +12,7 @@ use super::filter::{KeyOrValue, RecordCondition};
 use super::record::ShownRecord;
 use super::schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader};
 use ottla_base::env::Env;
+use ottla_base::phrases::counted;
 use ottla_schemas::{Framed, JsonStyle, SchemaRef, SchemaType};
 
 /// Most schemas that are kept, and most different warnings.
@@ -19,6 +20,8 @@ const KNOWN_MAX: usize = 1000;
 const WARNINGS_MAX: usize = 10;
 /// Every 64-bit number may look like another schema ID. After so many unknown ones, such data is taken as it is.
 const CHANCE_MISSES_MAX: usize = 20;
+/// A field that is missing from this many records, and was never seen, is reported without waiting for the end.
+const FIELD_MISSES_MAX: usize = 10_000;
 
 type SchemaOutcome = Result<Arc<LoadedSchema>, SchemaLoadFailure>;
 type SchemaQuery = (SchemaRef, String, oneshot::Sender<SchemaOutcome>);
@@ -29,7 +32,9 @@ pub struct RecordView {
     pub decodes: [bool; 2],
     pub style: JsonStyle,
     /// All of them must hold.
-    pub conditions: Vec<RecordCondition>,
+    conditions: Vec<RecordCondition>,
+    /// For each condition, the number of records that lacked its field; `None` once the field was seen or reported.
+    field_misses: Vec<Option<usize>>,
     pub(super) parts: [ViewedPart; 2],
     has_registry: bool,
     queries: mpsc::Sender<SchemaQuery>,
@@ -84,6 +89,7 @@ impl RecordView {
             decodes: [false; 2],
             style: JsonStyle::Readable,
             conditions: Vec::new(),
+            field_misses: Vec::new(),
             parts: Default::default(),
             has_registry,
             queries,
@@ -91,6 +97,22 @@ impl RecordView {
             chance_misses: [0; 2],
             warn,
             warned: BTreeSet::new(),
+        }
+    }
+
+    /// From now on, only records that match all `conditions` are accepted.
+    pub fn filter_by(&mut self, conditions: &[RecordCondition]) {
+        self.conditions = conditions.to_vec();
+        self.field_misses = conditions.iter().map(|condition| condition.field_name().map(|_| 0)).collect();
+    }
+
+    /// Warns once about each field that no record has had, after `records_min` records. Its name may be misspelled.
+    pub(super) fn warn_of_missing_fields(&mut self, records_min: usize) {
+        for (condition, misses) in self.conditions.iter().zip(&mut self.field_misses) {
+            if let Some(count) = misses.take_if(|count| *count >= records_min) {
+                let (field, records) = (condition.field_name().unwrap_or_default(), counted(count, "record"));
+                (self.warn)(&format!("--where: no record has {field} (checked {records}). Check the spelling"));
+            }
         }
     }
 
@@ -102,7 +124,13 @@ impl RecordView {
                 Some(part) => self.read(record, part).map(|()| self.bytes(record, part))?,
                 None => None,
             };
-            if !self.conditions[at].holds(bytes, record.headers) {
+            let is_match = self.conditions[at].holds(bytes, record.headers);
+            if let Some(misses) = self.field_misses[at] {
+                let is_found = self.conditions[at].finds_field(bytes, record.headers);
+                self.field_misses[at] = (!is_found).then_some(misses + 1);
+                self.warn_of_missing_fields(FIELD_MISSES_MAX);
+            }
+            if !is_match {
                 return Ok(false);
             }
         }
@@ -140,8 +168,7 @@ impl RecordView {
         if !matches!(self.parts[part as usize].state, DecodingState::Unread) {
             return Ok(());
         }
-        let header = record.headers.iter().rfind(|header| header.key == Framed::HEADERS[part as usize]);
-        let header = header.and_then(|header| header.value.as_deref());
+        let header = record.schema_header(part);
         let data = record.part(part).filter(|data| header.is_some() || matches!(data.first(), Some(0 | 1)));
         let framed = data.and_then(|data| Framed::parse(data, header).ok());
         let is_new_guess =

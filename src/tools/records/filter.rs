@@ -225,6 +225,25 @@ impl RecordCondition {
         if let ConditionPlace::Part(part, _) = self.place { Some(part) } else { None }
     }
 
+    /// The field or header that the condition is about, such as `the field amount`; `None` for a whole key or value.
+    pub(super) fn field_name(&self) -> Option<String> {
+        match &self.place {
+            ConditionPlace::Header(name) => Some(format!("the header {name}")),
+            ConditionPlace::Part(_, path) if path.is_empty() => None,
+            ConditionPlace::Part(part, path) => Some(format!("the field {} in its {}", path.join("."), part.name())),
+        }
+    }
+
+    /// True if a record has the field or header. The arguments are those of [`RecordCondition::holds`].
+    pub(super) fn finds_field(&self, bytes: Option<&[u8]>, headers: &[Header]) -> bool {
+        match &self.place {
+            ConditionPlace::Header(name) => headers.iter().any(|header| header.key == *name),
+            ConditionPlace::Part(_, path) => {
+                bytes.and_then(|bytes| str::from_utf8(bytes).ok()).is_some_and(|text| any_at(text, path, &|_| true))
+            }
+        }
+    }
+
     /// `bytes` are those of [`RecordCondition::part`], as JSON if they have a schema. What is missing matches no test,
     /// and so every negated one.
     pub(super) fn holds(&self, bytes: Option<&[u8]>, headers: &[Header]) -> bool {

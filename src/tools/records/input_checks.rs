@@ -4,14 +4,14 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use super::partitioner::Partitioner;
-use super::position::LogPosition;
 use super::producer::TopicProducer;
-use super::ranges::{RangePlan, RangeStart, read_all};
+use super::ranges::{RangePlan, read_all};
 use super::record::OutgoingRecord;
 use ottla_base::ids::{PartitionIndex, WallMillis};
 use ottla_base::timestamps::timestamp_text;
-use ottla_client::{KafkaClient, TopicInterest, Visible};
+use ottla_client::{KafkaClient, Visible};
 use ottla_schemas::Framed;
+use ottla_security::acl::Operation;
 
 /// Read as seconds, these are the years 2001 to 2286. Read as milliseconds, they are in early 1970.
 const SECONDS: std::ops::Range<WallMillis> = 1_000_000_000..10_000_000_000;
@@ -84,19 +84,25 @@ impl InputChecks {
     }
 }
 
+/// True if most of a sample of the topic's keys start with a schema ID. False if the client may not read the topic.
+pub async fn has_serialized_keys(client: &KafkaClient, topic: &str) -> bool {
+    let sample = async {
+        let found = client.describe_topics(Some(&[topic]), true).await.ok()?.pop()?;
+        found.operations.contains(&Operation::Read).then_some(())?;
+        sample_keys(client, topic, found.partitions.len() as PartitionIndex).await.ok()
+    };
+    let keys = client.env().timeout(5 * SAMPLE_TIMEOUT, Box::pin(sample)).await.flatten().unwrap_or_default();
+    let is_serialized = |key: &[u8]| Framed::parse(key, None).is_ok_and(|framed| framed.is_deliberate());
+    keys.iter().filter(|(key, _)| is_serialized(key)).count() * 2 > keys.len()
+}
+
 /// Some of the newest keys, with their partitions.
 async fn sample_keys(
     client: &KafkaClient,
     topic: &str,
     count: PartitionIndex,
 ) -> Result<BTreeSet<(Vec<u8>, PartitionIndex)>, String> {
-    let plan = RangePlan {
-        topics: TopicInterest::Listed([topic.to_owned()].into()),
-        partitions: (0..count.min(SAMPLED_PARTITIONS)).collect(),
-        from: RangeStart::At(LogPosition::Start),
-        until: Some(LogPosition::End),
-        visible: Visible::Everything,
-    };
+    let plan = RangePlan::stored(topic, &Vec::from_iter(0..count.min(SAMPLED_PARTITIONS)), Visible::Everything);
     let mut ranges = plan.stored_ranges(client).await?;
     ranges.values_mut().for_each(|range| range.start = range.start.max(range.end - SAMPLED_OFFSETS));
     let (reader, mut sample) = (plan.reader_of(client, &ranges), BTreeSet::new());

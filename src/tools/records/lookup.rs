@@ -5,14 +5,14 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::filter::KeyOrValue;
 use super::latest::NewestRecord;
 use super::partitioner::Partitioner;
-use super::position::LogPosition;
-use super::ranges::{RangePlan, RangeStart, read_all};
+use super::ranges::{RangePlan, read_all};
 use super::record::ShownRecord;
 use super::schema_loader::LoadedSchema;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::{KafkaClient, PartitionName, ReadRange, TopicInterest, TopicReader, Visible};
+use ottla_client::{KafkaClient, PartitionName, ReadRange, TopicReader, Visible};
 use ottla_schemas::json::Json;
 use ottla_schemas::{Framed, SchemaType};
 
@@ -65,7 +65,7 @@ impl KeyLookup {
             newest = search(client, topic, key, &others, newest).await?;
             searched = (0..partition_count).collect();
         }
-        stored_plan(topic, &searched, Visible::Committed).warn_of_hidden(client, warn).await?;
+        RangePlan::stored(topic, &searched, Visible::Committed).warn_of_hidden(client, warn).await?;
         Ok(KeyLookup {
             position: newest.map(|record| (record.partition, record.offset)),
             is_tombstone: newest.is_some_and(|record| record.is_tombstone),
@@ -77,7 +77,7 @@ impl KeyLookup {
 
 impl KeyForms {
     fn matches(&self, record: &ShownRecord<'_>) -> bool {
-        let has_header = || record.headers.iter().any(|header| header.key == Framed::HEADERS[0]);
+        let has_header = || record.schema_header(KeyOrValue::Key).is_some();
         record.key.is_some_and(|key| self.stored.contains(key) || self.with_header.contains(key) && has_header())
             || self.json.matches(record)
     }
@@ -99,20 +99,18 @@ impl JsonKeys {
         if self.0.is_empty() {
             return Ok(found);
         }
-        let ranges = stored_plan(topic, &[], Visible::Everything).stored_ranges(client).await?;
-        let ranges =
-            ranges.into_iter().map(|(name, range)| (name, ReadRange { next: range.start, end: Some(range.end) }));
+        let plan = RangePlan::stored(topic, &[], Visible::Everything);
+        let reader = plan.reader_of(client, &plan.stored_ranges(client).await?);
         let keep = |_: &PartitionName, record: &ShownRecord<'_>| {
             found.extend(record.key.filter(|_| self.matches(record)).map(<[u8]>::to_vec));
         };
-        read_all(TopicReader::new(client, Visible::Everything, ranges.collect(), None), |_| (), keep).await?;
+        read_all(reader, |_| (), keep).await?;
         Ok(found)
     }
 
     fn matches(&self, record: &ShownRecord<'_>) -> bool {
         let text = || {
-            let header = record.headers.iter().rfind(|header| header.key == Framed::HEADERS[0]);
-            let framed = Framed::parse(record.key?, header.and_then(|header| header.value.as_deref())).ok()?;
+            let framed = Framed::parse(record.key?, record.schema_header(KeyOrValue::Key)).ok()?;
             canonical(str::from_utf8(framed.open(SchemaType::Json).ok()?.1).ok()?)
         };
         !self.0.is_empty() && text().is_some_and(|text| self.0.contains(&text))
@@ -136,17 +134,6 @@ fn canonical(text: &str) -> Option<String> {
     Some(format!("{value:?}"))
 }
 
-/// All stored records of these partitions, or of all if there are none.
-fn stored_plan(topic: &str, partitions: &[PartitionIndex], visible: Visible) -> RangePlan {
-    RangePlan {
-        topics: TopicInterest::Listed([topic.to_owned()].into()),
-        partitions: partitions.to_vec(),
-        from: RangeStart::At(LogPosition::Start),
-        until: Some(LogPosition::End),
-        visible,
-    }
-}
-
 /// Returns the newest of `known` and the last match in each of the partitions.
 async fn search(
     client: &KafkaClient,
@@ -155,7 +142,7 @@ async fn search(
     partitions: &[PartitionIndex],
     known: Option<NewestRecord>,
 ) -> Result<Option<NewestRecord>, String> {
-    let plan = stored_plan(topic, partitions, Visible::Committed);
+    let plan = RangePlan::stored(topic, partitions, Visible::Committed);
     let (mut unread, mut window, mut last) = (plan.stored_ranges(client).await?, FIRST_WINDOW, BTreeMap::new());
     while !unread.is_empty() {
         let mut windows = BTreeMap::new();

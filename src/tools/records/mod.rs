@@ -34,7 +34,7 @@ pub use consuming::{ConsumeEnd, Consumption};
 pub use decoding::{DecodedField, RecordView};
 pub use encoding::{PartSchema, RecordEncoder};
 pub use filter::{FilterTest, KeyOrValue, RecordCondition, json_pointer};
-pub use input_checks::InputChecks;
+pub use input_checks::{InputChecks, has_serialized_keys};
 pub use input_lines::{InputLines, LineRules};
 pub use json_line::{write_decoded_line, write_json_line};
 pub use kafka_lines::{KafkaLineReader, kafka_layout, take_switch};

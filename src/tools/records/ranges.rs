@@ -38,6 +38,17 @@ pub enum RangeStart {
 }
 
 impl RangePlan {
+    /// All stored records of these partitions, or of the whole topic if `partitions` is empty.
+    pub(super) fn stored(topic: &str, partitions: &[PartitionIndex], visible: Visible) -> RangePlan {
+        RangePlan {
+            topics: TopicInterest::Listed([topic.to_owned()].into()),
+            partitions: partitions.to_vec(),
+            from: RangeStart::At(LogPosition::Start),
+            until: Some(LogPosition::End),
+            visible,
+        }
+    }
+
     /// Looks the offsets up. The error names a partition that does not exist.
     pub(super) async fn reader(&self, client: &KafkaClient) -> Result<TopicReader, String> {
         Ok(self.reader_of(client, &self.ranges(client).await?))
@@ -76,8 +87,8 @@ impl RangePlan {
         if let Some((PartitionName { topic, partition }, offset)) = hidden.next() {
             let (count, first) = (counted(1 + hidden.count(), "partition"), format!("{topic}-{partition}"));
             warn(&format!(
-                "the result may be out of date: an open transaction hides the newest records of {count}, such as \
-                 {first} from offset {offset}. See `ottla transactions`"
+                "the result may be out of date, because an open transaction hides the newest records of {count}. For \
+                 example, {first} was read only up to offset {offset}. Run `ottla transactions` for details"
             ));
         }
         Ok(())

@@ -6,6 +6,7 @@ use super::filter::KeyOrValue;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::ConsumedRecord;
 use ottla_records::{BatchHeader, Header, Record};
+use ottla_schemas::Framed;
 
 /// A record for a producer.
 #[derive(Clone, Default, PartialEq, Eq, Debug)]
@@ -37,6 +38,11 @@ pub struct ShownRecord<'a> {
 impl<'a> ShownRecord<'a> {
     pub(super) fn part(&self, part: KeyOrValue) -> Option<&'a [u8]> {
         if part == KeyOrValue::Key { self.key } else { self.value }
+    }
+
+    /// The header that names the schema of the key or the value.
+    pub(super) fn schema_header(&self, part: KeyOrValue) -> Option<&'a [u8]> {
+        self.headers.iter().rfind(|header| header.key == Framed::HEADERS[part as usize])?.value.as_deref()
     }
 
     /// A record of a batch.

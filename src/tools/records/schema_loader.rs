@@ -77,11 +77,7 @@ impl SchemaLoader {
         let registry = self.registry()?;
         let found = match id {
             SchemaRef::Guid(_) => registry.by_guid(&id.to_string()).await,
-            SchemaRef::Id(number) => match registry.by_id(number.cast_unsigned(), Some(subject)).await {
-                // The schema may belong to another subject, as with RecordNameStrategy or a copied topic.
-                Err(failure) if failure.is_not_found() => registry.by_id(number.cast_unsigned(), None).await,
-                found => found,
-            },
+            SchemaRef::Id(number) => registry.by_id_for(number.cast_unsigned(), subject).await,
         };
         self.load(id, &found?).await
     }
