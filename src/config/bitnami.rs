@@ -218,7 +218,7 @@ impl Image<'_> {
             let (names, passwords) = (names.len(), passwords.len());
             return Err(format!(
                 "KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS must have the same number of entries, but have {names} \
-                 and {passwords}"
+                 and {passwords} entries respectively"
             ));
         }
         Ok(names.into_iter().zip(passwords).collect())

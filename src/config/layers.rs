@@ -374,7 +374,7 @@ impl Config {
         let lost = effective(&self.layers).into_keys().filter(|name| is_lost(name) && broker_row(name).is_some());
         let warning = |name: String| {
             let place = origins.place(&name, self.source_of(&name));
-            format!("`{name}` (set {place}) has no effect: its listener is unknown or not lowercase")
+            format!("`{name}` (set {place}) has no effect: the listener name in the key is unknown or not lowercase")
         };
         lost.map(warning).collect()
     }

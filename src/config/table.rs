@@ -244,7 +244,7 @@ const OF_JAVA: &str = "the standard Java values are accepted and ignored; startu
 const REFUSED: &str = "Java classes cannot be loaded, so startup fails if a class is specified";
 const BY_FACTOR: &str = "only sasl.login.refresh.window.factor determines when a token is refreshed";
 const UNSIGNED: &str = "Ottla does not generate JWT assertions; it reads them from sasl.oauthbearer.assertion.file";
-const NO_WARMUP: &str = "warm-up tasks are not assigned, as in Kafka 4.4";
+const NO_WARMUP: &str = "like Kafka 4.4, Ottla does not assign warm-up tasks";
 const NO_JVM: &str = "Java classes cannot be loaded";
 const SMALL_INDEX: &str = "this setting only limits the size of uploads to tiered storage, because Ottla has no \
                            segment index files";
@@ -253,7 +253,7 @@ const SYNCED: &str = "records are synced to disk before they are acknowledged; s
 const NO_PURGATORY: &str = "Ottla has no request purgatory that needs periodic purging";
 const LOADED_IN_STEPS: &str = "transaction state is loaded in fixed-size chunks";
 const METRICS: &str = "metrics are served over HTTP; see ottla.metrics.listener";
-const CONNECTING: &str = "the request timeout includes the time to connect";
+const CONNECTING: &str = "Ottla has no separate connection timeout; the request timeout also covers connection setup";
 const METADATA_LOG: &str = "the controller quorum snapshots and prunes the metadata log automatically";
 const TIER_OWN: &str = "tiered storage is built in and does not use plugins; see ottla.tier.url";
 const TIER_POOLS: &str = "tiered storage does not use dedicated thread pools";
@@ -283,9 +283,8 @@ settings! {
 
     section "Log" {
         hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
-            "The delay after startup before the first retention check. If this value is 30 seconds (the default) or \
-             less, the first check runs after this delay or after log.retention.check.interval.ms, whichever is \
-             shorter.";
+            "The delay after startup before the first retention check. A value of 30 seconds (the default) or less is \
+             capped at log.retention.check.interval.ms.";
     }
     section "Disk health" {
         "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
@@ -295,15 +294,15 @@ settings! {
             "The rate, in bytes per second, at which the broker scans each data directory for corruption (scrubbing). \
              The scan slows to a quarter of this rate while the disk is serving client requests. 0 disables scrubbing.";
         "ottla.scrub.interval.ms" ottla_scrub_interval_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The pause between two background checks (scrubs) of the disk for corruption.";
+            "How long the broker waits between background corruption scans (scrubs) of a data directory.";
     }
     section "Tiered storage" {
         "ottla.tier.restore.point.retention.ms" ottla_tier_restore_point_retention_ms: i64 = "-1", AtLeast(-1),
             ClusterWide, Yes,
-            "How long restore points (metadata snapshots in the bucket) and the data they refer to are kept. -1 means \
-             8 hours, if other settings have their defaults. The retention never exceeds one third of \
-             ottla.reclaim.delay.max.ms. If ottla.tier.delete.delay.ms is below its default, -1 means six times that \
-             delay.";
+            "How long restore points (metadata snapshots in the bucket) and the data they refer to are kept. The value \
+             is capped at one third of ottla.reclaim.delay.max.ms, which gives a cap of 8 hours by default. -1 uses \
+             the cap, unless ottla.tier.delete.delay.ms is below its default: then -1 means six times \
+             ottla.tier.delete.delay.ms.";
         "ottla.tier.metadata.runs" ottla_tier_metadata_runs: i32 = "8192", AtLeast(1), ClusterWide, Yes,
             "The maximum number of tiered storage entries in the cluster metadata. Each entry describes one uploaded \
              offset range. Older entries are moved to an index in the bucket. The limit is raised if necessary to \
@@ -352,7 +351,7 @@ settings! {
             Partly("changes require a restart; dynamic updates are rejected"),
             "The addresses to listen on, in the form NAME://host:port. An empty host binds to all interfaces.";
         "advertised.listeners" advertised_listeners: Option<Vec<String>> = null, DistinctNonEmpty, ReadOnly, Yes,
-            "The addresses that clients are told to connect to. Defaults to the addresses in `listeners`.";
+            "The addresses that the broker advertises to clients. Defaults to the addresses in `listeners`.";
         "listener.security.protocol.map" listener_security_protocol_map: String = EACH_TO_ITSELF, Any, PerBroker,
             Partly("changes require a restart"),
             "The security protocol of each listener, as NAME:PROTOCOL pairs.";
@@ -536,12 +535,12 @@ settings! {
                     amount of new data that waits to be compacted or uploaded to tiered storage"),
             "The maximum size of a log segment.";
         "log.roll.ms" log_roll_ms: Option<i64> = null, Any, ClusterWide,
-            Partly("records written within this period can expire together, like a Kafka segment, although Ottla has \
-                    no segment files"),
+            Partly("there are no segment files. Retention deletes whole offset ranges instead, and this setting limits \
+                    the time span of each range"),
             "The age at which a log segment is rolled. Defaults to log.roll.hours.";
         "log.roll.hours" log_roll_hours: i32 = "168", AtLeast(1), ReadOnly,
-            Partly("records written within this period can expire together, like a Kafka segment, although Ottla has \
-                    no segment files"),
+            Partly("there are no segment files. Retention deletes whole offset ranges instead, and this setting limits \
+                    the time span of each range"),
             "The age at which a log segment is rolled, in hours.";
         "log.roll.jitter.ms" log_roll_jitter_ms: Option<i64> = null, Any, ClusterWide, Ignored(NO_SEGMENTS),
             "The maximum random jitter applied to the segment roll time. Defaults to log.roll.jitter.hours.";
@@ -696,8 +695,8 @@ settings! {
         "offsets.topic.num.partitions" offsets_topic_num_partitions: i32 = "50", AtLeast(1), ReadOnly, Yes,
             "The partition count of __consumer_offsets.";
         "offsets.topic.segment.bytes" offsets_topic_segment_bytes: i32 = "104857600", AtLeast(1), ReadOnly,
-            Partly("this setting limits the size of a record batch and how much new data can wait for compaction. \
-                    Ottla has no segment files"),
+            Partly("there are no segment files. This setting limits the size of a record batch, and how much new data \
+                    can accumulate before it is eligible for compaction"),
             "The segment size of __consumer_offsets.";
         "offsets.topic.compression.codec" offsets_topic_compression_codec: i32 = "0", Between(0, 4), ReadOnly, Yes,
             "The compression codec of __consumer_offsets: 0 (none), 1 (gzip), 2 (snappy), 3 (lz4) or 4 (zstd). A \
@@ -825,7 +824,7 @@ settings! {
             "The maximum number of members in a streams group.";
         "group.streams.num.standby.replicas" group_streams_num_standby_replicas: i32 = "0", AtLeast(0), ReadOnly,
             Yes,
-            "How many standby copies of each stateful task are maintained.";
+            "The number of standby replicas for each stateful task.";
         "group.streams.max.standby.replicas" group_streams_max_standby_replicas: i32 = "2", AtLeast(0), ReadOnly,
             Yes,
             "The maximum number of standby replicas that can be configured for a streams group.";
@@ -840,8 +839,7 @@ settings! {
             "The minimum assignment interval that can be configured for a consumer group.";
         "group.consumer.max.assignment.interval.ms"
             group_consumer_max_assignment_interval_ms: i32 = "15000", AtLeast(0), ReadOnly, Yes,
-            "The upper limit for a consumer group's assignment interval, which is the minimum time between two \
-             computations of its partition assignment.";
+            "The maximum assignment interval that can be configured for a consumer group.";
         "group.share.min.session.timeout.ms" group_share_min_session_timeout_ms: i32 = "45000", AtLeast(1), ReadOnly,
             Yes,
             "The minimum session timeout that can be configured for a share group.";
@@ -1181,8 +1179,8 @@ settings! {
             "The age at which records are uploaded to tiered storage. -1 uses log.local.retention.ms.";
         "log.remote.copy.lag.bytes" log_remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
-            "A record is uploaded to tiered storage once this many bytes have been written to the partition after it. \
-             -1 uses log.local.retention.bytes.";
+            "The amount of newer data, in bytes, that must follow a record in its partition before the record is \
+             uploaded to tiered storage. -1 uses log.local.retention.bytes.";
         "remote.log.storage.manager.class.name" remote_log_storage_manager_class_name: Option<String> = null, Any,
             ReadOnly, Ignored(TIER_OWN),
             "The Java class of the remote storage plugin.";
@@ -1415,9 +1413,10 @@ settings! {
     }
     section "Ottla-specific settings" {
         "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, ClusterWide, Yes,
-            "Whether replicas acknowledge records without waiting for fsync, as Kafka does. If true, acknowledged \
-             records can be lost if all replicas crash. Transactions, compacted topics and internal topics always wait \
-             for fsync. Before you enable this setting, upgrade every controller to a version that supports it.";
+            "Whether replicas acknowledge records without waiting for fsync, which is Kafka's behavior. If true, \
+             acknowledged records can be lost if all replicas crash. Transactions, compacted topics and internal \
+             topics always wait for fsync. Before you enable this setting, upgrade every controller to a version that \
+             supports it.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
             "Whether the broker uses spare disk bandwidth to speed up later reads. Ottla writes all partitions to \
              shared files. If true, it later rewrites the files so that each partition's batches are stored together. \
@@ -1433,9 +1432,10 @@ settings! {
              produce requests are rejected with a retriable error. 0 disables the reserve. -1 means 1 GiB or 5% of the \
              volume, whichever is less.";
         "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
-            "The percentage of the machine's unused memory that the read cache and the tail cache can each add to \
-             their configured size, to serve lagging consumers. The caches shrink when the memory is needed elsewhere, \
-             and stay within the container's memory limit.";
+            "The percentage of the machine's unused memory that the caches can borrow to serve lagging consumers. The \
+             read cache and the tail cache (recently appended batches) can each grow by this amount beyond their \
+             configured size. The caches shrink when the memory is needed elsewhere, and stay within the container's \
+             memory limit.";
         "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
             "Whether the broker writes up to 1 MiB of zeros ahead of the data in a file, so that small writes do not \
              have to extend the file. This setting is unrelated to log.preallocate. Preallocation lowers median \
@@ -1467,9 +1467,10 @@ settings! {
             "The token claim that lists the user's groups, such as `groups` or `realm_access.roles`. ACLs refer to \
              these groups as `Group:name`. If not set, clients belong to no groups.";
         "ottla.seal.delay.ms" ottla_seal_delay_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The maximum delay before newly written batches are sorted by partition on disk. With a delay of up to one \
-             minute, the broker normally sorts them sooner, while they are still in memory. A longer delay keeps more \
-             of each partition's data together, but the broker must read the batches back from disk.";
+            "The maximum delay before newly written batches are sorted by partition on disk. If the value is one \
+             minute or less, the broker normally sorts batches before the delay expires, while they are still in \
+             memory. A longer delay keeps more of each partition's data together, but the broker must read the batches \
+             back from disk.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
             Ignored("Ottla never delays reading from a socket"),
             "How long to delay reading from a producer's socket so that several requests can be read at once.";
@@ -1510,7 +1511,8 @@ settings! {
         "ottla.balance.once.replication.factor" ottla_balance_once_replication_factor: i16 = "1", AtLeast(1),
             ClusterWide, Yes,
             "The minimum replication factor for a single balancing run (ottla.balance.once). The run adds replicas to \
-             partitions that have fewer. The controller removes this setting when the run completes.";
+             partitions that are below this replication factor. The controller removes this setting when the run \
+             completes.";
         "ottla.balance.moves.max" ottla_balance_moves_max: i32 = "10", Between(1, 1000), ClusterWide, Yes,
             "The maximum number of reassignments that the controller runs concurrently across the cluster.";
         "ottla.balance.throttle.bytes.per.second" ottla_balance_throttle_bytes_per_second: i64 = "52428800",
@@ -1570,22 +1572,22 @@ settings! {
              complete.";
         "ottla.tier.take.over" ottla_tier_take_over: i64 = "-1", AtLeast(-1), ClusterWide, Yes,
             "Lets this cluster take over a tiered storage location that another cluster owns. Use this setting only if \
-             the other cluster is permanently shut down. Set it to the number that this cluster's `/health/ready` \
-             response suggests. -1 disables takeover.";
+             the other cluster is permanently shut down. Set it to the generation number shown in this cluster's \
+             `/health/ready` response. -1 disables takeover.";
     }
     section "Encryption at rest" {
         "ottla.encryption.root.key" ottla_encryption_root_key: Option<Password> = null, Any, ReadOnly, Yes,
-            "The source of the root key for encryption at rest: file:PATH, env:NAME or command:COMMAND. With a root \
-             key, the node encrypts the cluster metadata and all internal topics, and can never again start without \
+            "The source of the root key for encryption at rest: file:PATH, env:NAME or command:COMMAND. If set, the \
+             node encrypts the cluster metadata and all internal topics. From then on, the node cannot start without \
              the key. For key rotation, the source can list several keys, with the current key first.";
         "ottla.encryption.key.ring" ottla_encryption_key_ring: String = "", Any, ReadOnly, Yes,
             "The path to this node's key ring, the file that holds its encryption keys. The key ring is itself \
              encrypted with the root key. The default is `key-ring` in the data directory that holds the metadata. \
-             Back up the key ring separately: backups do not include it and cannot be read without it.";
+             Back up the key ring separately: data backups do not include it, and you need it to read them.";
         "ottla.encrypt" ottla_encrypt: bool = "false", Any, ClusterWide, Yes,
             "Whether topics are encrypted by default. If true, ottla.encrypt=true is set on every new or existing \
-             topic that has no value of its own. These topics stay encrypted if you later change the default. Requires \
-             ottla.encryption.root.key on every node.";
+             topic that does not set it explicitly. These topics stay encrypted if you later change the default. \
+             Requires ottla.encryption.root.key on every node.";
     }
     section "Mirrors" {
         hidden "mirror.metadata.refresh.interval.ms" mirror_metadata_refresh_interval_ms: i64 = "5000", AtLeast(100),
@@ -1598,8 +1600,8 @@ settings! {
             AtLeast(1), ClusterWide, Yes,
             "The maximum rate at which a broker fetches for each mirror, in bytes per second.";
         "ottla.mirror.stop.quiet.ms" ottla_mirror_stop_quiet_ms: i64 = "1000", AtLeast(0), ClusterWide, Yes,
-            "During a cutover, a mirror waits for producers to stop writing to the source cluster. They are considered \
-             stopped once the end offsets have not changed for this period.";
+            "How long the source cluster's end offsets must remain unchanged during a cutover before the mirror \
+             assumes that producers have stopped writing to the source.";
     }
     section "Console" {
         "ottla.console.listener" ottla_console_listener: String = "127.0.0.1:9480", WEB_ADDRESS, ReadOnly, Yes,
@@ -1648,7 +1650,8 @@ settings! {
         "ottla.registry.timeout.ms" ottla_registry_timeout_ms: i32 = "10000", AtLeast(1), ReadOnly, Yes,
             "How long a registry request waits for the leader of the schemas topic.";
         "ottla.registry.versions.max" ottla_registry_versions_max: i64 = "1000000", AtLeast(0), ReadOnly, Yes,
-            "The maximum number of schema versions across all subjects. Further versions are rejected.";
+            "The maximum number of schema versions across all subjects. Once the limit is reached, new versions are \
+             rejected.";
         "ottla.registry.bytes.max" ottla_registry_bytes_max: i64 = "268435456", AtLeast(0), ReadOnly, Yes,
             "The maximum total size of the registry's schemas and settings. Every node keeps all of them in memory.";
         "ottla.registry.work.steps.max" ottla_registry_work_steps_max: i64 = "20000000", AtLeast(1), ReadOnly, Yes,
@@ -1771,9 +1774,10 @@ settings! {
             "Whether a mirror truncates its copy of a partition when the source cluster has lost records. If false, \
              mirroring of the affected partition fails.";
         hidden "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, PerTopic, Yes,
-            "Whether replicas acknowledge records without waiting for fsync, as Kafka does. If true, acknowledged \
-             records can be lost if all replicas crash. Transactions, compacted topics and internal topics always wait \
-             for fsync. Before you enable this setting, upgrade every controller to a version that supports it.",
+            "Whether replicas acknowledge records without waiting for fsync, which is Kafka's behavior. If true, \
+             acknowledged records can be lost if all replicas crash. Transactions, compacted topics and internal \
+             topics always wait for fsync. Before you enable this setting, upgrade every controller to a version that \
+             supports it.",
             from &[("ottla.ack.from.memory", 1)];
         hidden "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1),
             PerTopic, Yes,
@@ -1783,8 +1787,8 @@ settings! {
         "preallocate" preallocate: bool = "false", Any, PerTopic, Ignored(NO_SEGMENTS),
             "Whether segment files are preallocated to their full size.", from &[("log.preallocate", 1)];
         "remote.copy.lag.bytes" remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), PerTopic, Yes,
-            "A record is uploaded to tiered storage once this many bytes have been written to the partition after it. \
-             -1 uses local.retention.bytes.",
+            "The amount of newer data, in bytes, that must follow a record in its partition before the record is \
+             uploaded to tiered storage. -1 uses local.retention.bytes.",
             from &[("log.remote.copy.lag.bytes", 1)];
         "remote.copy.lag.ms" remote_copy_lag_ms: i64 = "0", AtLeast(-1), PerTopic, Yes,
             "The age at which records are uploaded to tiered storage. -1 uses local.retention.ms.",
@@ -1803,8 +1807,8 @@ settings! {
             "How long records are retained before they are deleted. -1 means no time limit.",
             from &[("log.retention.ms", 1), ("log.retention.minutes", MINUTE_MS), ("log.retention.hours", HOUR_MS)];
         "segment.bytes" segment_bytes: i32 = "1073741824", AtLeast(1048576), PerTopic,
-            Partly("this setting limits the size of a record batch, of an upload to tiered storage, and of the new \
-                    data that waits for compaction. Ottla has no segment files"),
+            Partly("there are no segment files. This setting limits the size of a record batch, and how much new data \
+                    can accumulate before it is eligible for compaction or for upload to tiered storage"),
             "The maximum size of a log segment.", from &[("log.segment.bytes", 1)];
         "segment.index.bytes" segment_index_bytes: i32 = "10485760", AtLeast(4), PerTopic, Partly(SMALL_INDEX),
             "The maximum size of a segment's offset index.", from &[("log.index.size.max.bytes", 1)];
@@ -1812,8 +1816,9 @@ settings! {
             "The maximum random jitter applied to the segment roll time.",
             from &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)];
         "segment.ms" segment_ms: i64 = "604800000", AtLeast(1), PerTopic,
-            Partly("records written within this period can expire together, like a Kafka segment. New records also \
-                    become eligible for compaction and for upload to tiered storage within this period"),
+            Partly("there are no segment files. Retention deletes whole offset ranges instead, and this setting limits \
+                    the time span of each range. It also limits how long new records wait before they can be compacted \
+                    or uploaded to tiered storage"),
             "The age at which a log segment is rolled.", from &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)];
         "unclean.leader.election.enable" unclean_leader_election_enable: bool = "false", Any, PerTopic,
             Yes,
@@ -1927,7 +1932,7 @@ settings! {
             from &[("group.streams.heartbeat.interval.ms", 1)];
         "streams.num.standby.replicas" streams_num_standby_replicas: i32 = "0", AtLeast(0), PerGroup,
             Yes,
-            "How many standby copies of each stateful task are maintained.",
+            "The number of standby replicas for each stateful task.",
             from &[("group.streams.num.standby.replicas", 1)];
         "streams.initial.rebalance.delay.ms" streams_initial_rebalance_delay_ms: i32 = "3000", AtLeast(0), PerGroup,
             Yes,

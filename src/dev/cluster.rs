@@ -126,7 +126,9 @@ impl DevCluster {
             let Some(topic) = image.topics.by_name(&wish.name) else { return true };
             let (name, count) = (&wish.name, topic.partitions.len());
             if wish.partitions.is_some_and(|wanted| usize::try_from(wanted) != Ok(count)) {
-                tracing::warn!("topic {name} already exists, and keeps its partition count of {count}");
+                tracing::warn!(
+                    "topic {name} already exists with a partition count of {count}; the requested count is ignored"
+                );
             }
             false
         };

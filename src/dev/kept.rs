@@ -43,7 +43,7 @@ impl KeptDir {
             Err(_) if is_unused(path).map_err(|why| failed(&why))? => None,
             Err(_) => {
                 let why = "the directory is not empty, and was not created by `ottla dev`. Specify a new or empty \
-                           directory. To run a regular broker's data directory, use `ottla --data-dir`";
+                           directory. To start a regular broker on its data directory, use `ottla --data-dir`";
                 return Err(failed(&why));
             }
         };

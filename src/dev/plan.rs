@@ -311,9 +311,9 @@ fn config(
     let refused: Vec<&str> = given().filter(is_decided).map(String::as_str).collect();
     if !refused.is_empty() {
         return Err(format!(
-            "{}: `ottla dev` sets listeners, node IDs and directories itself. Use --port or --free-ports to change \
-             the ports, --advertise to admit containers, and --data-dir to choose the directory. For full control, \
-             start a regular broker with `ottla`",
+            "{}: `ottla dev` sets listeners, node IDs and directories itself. Use --port or --free-ports to change the \
+             ports, --advertise to accept connections from containers, and --data-dir to choose the directory. For \
+             full control, start a regular broker with `ottla`",
             refused.join(", ")
         ));
     }

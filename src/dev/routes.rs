@@ -61,7 +61,7 @@ async fn carry_out(cluster: &DevCluster, action: &str, body: &[u8]) -> Result<Op
         let added = cluster.faults().add(parse::<RequestFaultSpec>(body)?.fault(action, cluster)?);
         let full = || {
             FaultRejection::Invalid(format!(
-                "the limit of {REQUEST_FAULTS_MAX} injected faults is reached: clear them first"
+                "cannot inject more than {REQUEST_FAULTS_MAX} faults: clear the existing faults first"
             ))
         };
         return Ok(Some(json!(ShownFault::from(added.ok_or_else(full)?))));

@@ -82,7 +82,7 @@ metrics! {
     FETCHER_FAILED Gauge "kafka_server_replicafetchermanager_failedpartitionscount" []
         "Follower replicas whose last fetch failed.";
     FETCHER_LAG Gauge "kafka_server_fetcherlagmetrics_consumerlag" ["topic" "partition"]
-        "Committed records that a follower replica has not fetched yet. 0 while the follower is in sync.";
+        "Committed records that a follower replica has not fetched yet. The value is 0 while the follower is in sync.";
     OFFLINE_REPLICAS Gauge "kafka_server_replicamanager_offlinereplicacount" []
         "Replicas on this broker whose data directory has failed.";
     PRODUCER_IDS Gauge "kafka_server_replicamanager_produceridcount" []
@@ -178,7 +178,7 @@ metrics! {
         "Number of partitions that a client can still create or delete before it is throttled.";
     FETCH_SESSIONS Gauge "kafka_server_fetchsessioncache_numincrementalfetchsessions" [] "Fetch sessions.";
     FETCH_SESSION_PARTITIONS Gauge "kafka_server_fetchsessioncache_numincrementalfetchpartitionscached" []
-        "Partitions in fetch sessions.";
+        "Partitions cached in incremental fetch sessions.";
     BROKER_STATE Gauge "kafka_server_kafkaserver_brokerstate" []
         "Broker state: 0 (not running), 1 (starting), 2 (recovery), 3 (running) or 7 (stopping).";
     GROUPS Gauge "kafka_coordinator_group_groupmetadatamanager_numgroups" [] "Groups that this broker coordinates.";
@@ -200,7 +200,7 @@ metrics! {
         "Members of a group. Reported by the group coordinator.";
     GROUP_LAG_SECONDS Gauge "ottla_consumergroup_lag_seconds" ["consumergroup" "topic"]
         "Age of a group's oldest unread record, based on the record's timestamp. The age is 0 if only transaction \
-         markers are unread. Absent instead of 0 if a partition has records but no committed offset.";
+         markers are unread. The metric is not reported if a partition has records but no committed offset.";
     SHARE_UNDER_WAY Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" ["group" "topic" "partition"]
         "Number of offsets between a share group's start offset and the last record delivered to it. Reported by the \
          partition leader.";
@@ -334,12 +334,12 @@ metrics! {
         "Node ID of the metadata quorum leader, or -1 if none.";
     RAFT_HIGH_WATERMARK Gauge "kafka_server_raftmetrics_high_watermark" [] "High watermark of the metadata log.";
     RAFT_LOG_END Gauge "kafka_server_raftmetrics_log_end_offset" []
-        "End offset of the metadata log on this node. Unlike in Kafka, a batch counts as a single offset until it is \
-         committed.";
+        "End offset of the metadata log on this node. Unlike in Kafka, each uncommitted batch adds only 1 to this \
+         value, regardless of how many records it contains.";
     RAFT_STATE Gauge "kafka_server_raftmetrics_current_state" ["current_state"]
         "This node's quorum state, given in the label: leader, follower, candidate or observer. The value is always 1.";
     RAFT_VOTE Gauge "kafka_server_raftmetrics_current_vote" []
-        "ID of the node that this voter voted for or follows, or -1 if none.";
+        "ID of the candidate that this voter voted for, or of the leader that it follows; -1 if none.";
     RAFT_VOTERS Gauge "kafka_server_raftmetrics_number_of_voters" []
         "Voters in the metadata quorum. Reported by the active controller.";
     RAFT_OBSERVERS Gauge "kafka_server_raftmetrics_number_of_observers" []
@@ -399,7 +399,7 @@ metrics! {
     REPAIRED_RANGES Counter "ottla_repaired_ranges_total" []
         "Damaged offset ranges that were replaced with intact copies.";
     REBUILT_REPLICAS Counter "ottla_rebuilt_replicas_total" []
-        "Damaged replicas that were emptied and fetched again from their leader.";
+        "Damaged replicas that were cleared and replicated again from the leader.";
     SCRUBBED_BYTES Counter "ottla_scrub_bytes_total" []
         "Bytes read by the scrubber, which checks stored data for corruption in the background.";
     SCRUB_PASSES Counter "ottla_scrub_passes_total" []
@@ -438,7 +438,7 @@ metrics! {
          and reclaims disk space.";
     STORAGE_FORMAT Gauge "ottla_storage_format" []
         "Status of the upgrade from storage format 1. The value is 1 while any data directory is being converted, and \
-         2 when all use format 2 or later.";
+         2 when all data directories use format 2 or later.";
     BUILD Gauge "ottla_build_info" ["version" "commit"] "Always 1; the labels identify the build.";
     HTTP_REQUESTS Counter "ottla_http_requests_total" ["service" "status"]
         "HTTP responses sent by the schema registry (`registry`) and the REST proxy (`rest`).";

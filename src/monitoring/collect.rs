@@ -155,7 +155,7 @@ impl Collector {
             return Some("fenced: the controller has received no heartbeat within broker.session.timeout.ms".into());
         }
         match (services.partitions.log_dirs().offline(), DiskCare(&services.partitions).stalled()) {
-            ((offline, all), _) if offline == all => Some(format!("{offline} data directories are offline")),
+            ((offline, all), _) if offline == all => Some(format!("all data directories ({offline}) are offline")),
             (_, (stalled, online)) if stalled >= online => Some("disk I/O is stalled in every data directory".into()),
             _ => None,
         }

@@ -200,8 +200,8 @@ impl WebClient {
         let mut stream: Box<dyn Duplex> = Box::new(WatchedStream { first: Some(first), stream, connection });
         if first == HANDSHAKE {
             let tls = self.listener.logins.tls().ok_or(
-                "the client uses HTTPS, but HTTPS is disabled: it reuses a Kafka listener's TLS settings, and none are \
-                 available",
+                "the client uses HTTPS, but HTTPS is disabled: HTTPS requires the TLS settings of a Kafka listener, \
+                 and none are available",
             )?;
             let refused = |why: &String| tracing::info!(peer = %self.peer, "HTTP connection closed: {why}");
             (stream, self.channel.certified) = tls.accept_any_client(stream).await.inspect_err(refused)?;

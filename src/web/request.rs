@@ -241,7 +241,7 @@ pub(crate) fn check_address(head: &Parts) -> Result<(), WebError> {
         ..=ADDRESS_PARTS_MAX => Ok(()),
         _ => Err(WebError::new(
             414,
-            format!("The URL has more than {ADDRESS_PARTS_MAX} path segments and query parameters"),
+            format!("The URL has more than {ADDRESS_PARTS_MAX} path segments and query parameters in total"),
         )),
     }
 }

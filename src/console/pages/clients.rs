@@ -32,7 +32,7 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
     let nobody = if found.is_everybodys {
         "No connected clients use this topic"
     } else {
-        "No clients authenticated as you use this topic"
+        "None of your own clients use this topic"
     };
     let table = with_identity(Listing::titled("Clients", &found.clients), visit)
         .column("Activity", |client| uses(&used(client).unwrap_or_default()))

@@ -42,7 +42,10 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
         .paged(counts.all, counts.matching)
         .column("Group", |group| html! { a href=(visit.group_link(&group.group)) { (name(&group.group)) } });
     let line = format!("ottla consume {} --group NAME", shell_word(topic));
-    let next = html! { p { "Only groups you can describe are shown. To start a consumer:" } (command(&line)) };
+    let next = html! {
+        p { "Only groups you have permission to describe are shown. To start a consumer:" }
+        (command(&line))
+    };
     let table = with_columns(table).or_else(empty("No groups consume this topic", next));
     html! { (silent_nodes(&found.silent)) (table.render(visit)) }
 }
@@ -57,7 +60,7 @@ async fn list(visit: Visit) -> PageOutcome {
         }
     });
     let next = html! {
-        p { "Only groups you can describe are shown. A group appears when its first consumer joins:" }
+        p { "Only groups you have permission to describe are shown. A group appears when its first consumer joins:" }
         (command("ottla consume orders --group billing"))
     };
     let table = with_columns(table).or_else(empty("No consumer groups", next)).render(&visit);

@@ -49,7 +49,7 @@ async fn list(visit: Visit) -> PageOutcome {
         (mirrors)
         @if !found.mirrors.is_empty() { (topics(&visit, &found.mirrors)) (notices(&visit, &found.mirrors)) }
     };
-    let summary = html! { "Replication from other clusters. Only topics you can describe are shown." };
+    let summary = html! { "Replication from other clusters. Only topics you have permission to describe are shown." };
     ConsolePage::new(MenuEntry::MIRRORS, "Mirrors").summary(summary).body(body).live().show()
 }
 

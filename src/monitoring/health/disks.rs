@@ -51,7 +51,10 @@ pub(super) fn findings(services: &Services) -> Vec<HealthFinding> {
     });
     lost.into_iter().for_each(|line| add(&Condition::INDEX_DAMAGED, line));
     if let Some(panic) = recorded_panics().filter(|panic| services.env.now() < panic.at + PANIC_SHOWN) {
-        add(&Condition::TASK_PANICKED, format!("{} since startup, most recently at {}", panic.count, panic.location));
+        add(
+            &Condition::TASK_PANICKED,
+            format!("panics since startup: {}, the latest at {}", panic.count, panic.location),
+        );
     }
     if let figures @ ottla_base::log_queue::LogOutputFigures { is_dropping: true, .. } = log_output_figures() {
         add(&Condition::LOG_BLOCKED, format!("{} lines dropped since startup", figures.dropped_lines));

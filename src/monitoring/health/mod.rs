@@ -102,7 +102,7 @@ impl Health {
         let mut found = last.findings.clone();
         if let behind @ 1.. = self.replicas_behind(&image) {
             let (replicas, records) = (counted(behind, "replica"), last.records_behind);
-            let details = format!("{replicas} not in sync, in total at least {records} records behind");
+            let details = format!("{replicas} not in sync, at least {records} records behind in total");
             found.push(HealthFinding { condition: &Condition::CATCHING_UP, details });
         }
         if self.services.env.memory().has_rejected_lately(self.services.env.wall_ms()) {

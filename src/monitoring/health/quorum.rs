@@ -87,8 +87,8 @@ impl QuorumView {
             let details = match self.state.voters.iter().find(|voter| voter.id == me.node) {
                 Some(old) => {
                     format!(
-                        "this controller's disk was replaced, but the quorum still has its old entry, {}. Remove that \
-                         voter, then add this controller again",
+                        "this controller's disk was replaced, but the quorum still lists its old voter entry, {}. \
+                         Remove that voter, then add this controller again",
                         named(old)
                     )
                 }

@@ -89,7 +89,8 @@ pub(super) async fn unassignment(visit: Visit) -> PageOutcome {
     }
     let effect = html! {
         strong { (name(member)) }
-        " will be removed from the role. From the member's next request, the ACLs below will no longer apply."
+        " will be removed from the role. The ACLs below will no longer apply to this member, starting with their next \
+         request."
     };
     confirmation(&visit, role, "Remove member", effect)
 }

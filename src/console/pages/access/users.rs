@@ -104,14 +104,15 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
     let also = format!("Also remove the user's {} and {memberships}", counted(user.own_acls, "ACL"));
     let fields = html! {
         @if user.mechanisms.is_empty() {
-            p { "This user has no SCRAM credentials. This page does not disable other authentication methods." }
+            p { "This user has no SCRAM credentials. Deleting the user here does not disable other authentication \
+                methods." }
         } @else {
             p { "The SCRAM credentials will be deleted. Existing connections stay open until their next \
                 reauthentication." }
         }
         @if !bequest.is_empty() {
-            (field(&visit, "acls", &also).hint("Otherwise, a user created later with the same name inherits these \
-                permissions.").checkbox())
+            (field(&visit, "acls", &also).hint("If you keep these permissions, a user created later with the same name \
+                inherits them.").checkbox())
         }
     };
     let (action, back) = (user_link(&visit, "delete", &user.name), user_link(&visit, "user", &user.name));

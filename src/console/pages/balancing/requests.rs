@@ -16,8 +16,8 @@ const FACTOR_LABEL: &str = "Minimum replication factor";
 pub(super) async fn preview_run(visit: Visit) -> PageOutcome {
     let planned = async { Ok(balancing::plan_run(&visit.client(), factor(&visit)?, MOVES_LISTED).await?) };
     let planned: Result<_, PageFailure> = planned.await;
-    let hint = "Adds replicas until every partition has at least this many, including in internal topics. Leave empty \
-        to keep the current replication factors.";
+    let hint = "Adds replicas to every partition that is below this replication factor, including partitions of \
+        internal topics. Leave empty to keep the current replication factors.";
     let choice = html! {
         form.stack method="get" {
             (field(&visit, "factor", FACTOR_LABEL).hint(hint).number())

@@ -105,15 +105,15 @@ fn notes(plan: &RedrivePlan, found: &LetterSurvey) -> Markup {
         @if found.unread > 0 {
             (banner(Tone::Warn, &format!("Timed out while counting dead-letter records, with {} \
                 unread", counted(found.unread, "offset")), html! {
-                p { "Only the oldest records were counted. Redrive them to see the rest, or use ottla redrive to read \
-                    the whole topic." }
+                p { "Only the oldest records were counted. The remaining records are counted after you redrive these. \
+                    To read the whole topic, use ottla redrive." }
             }))
         }
         @if found.others > 0 { p.muted { "Not shown: " (counted(found.others, "record")) " with other causes." } }
         @if found.is_memory_hidden {
             p.muted {
-                "The counts include records that were already resent. Redrive progress is stored in a consumer group, \
-                 so excluding them requires Describe permission on group "
+                "The counts may include records that were already resent, because you cannot read the consumer group \
+                 that tracks redrive progress. To exclude those records, you need Describe permission on group "
                 (printable(&plan.memory)) "."
             }
         }

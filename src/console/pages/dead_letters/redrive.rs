@@ -223,7 +223,8 @@ fn confirmation(visit: &Visit, plan: &RedrivePlan, report: &RedriveReport) -> Ma
                 button type="button" data-stop { "Stop" }
             }
             div #progress {}
-            p.once-stopped { "Stopped. Progress is saved, but a few more records may have been sent than are shown." }
+            p.once-stopped { "Stopped. Progress is saved, but the number of records sent may be slightly higher than \
+                shown." }
             p.once-broken { "The redrive was interrupted. Reload the page to see the remaining records." }
         }
     }

@@ -115,7 +115,7 @@ impl RecordFilter {
 impl FilterCondition {
     fn parse([text, place, name, test]: [&str; 4]) -> Result<FilterCondition, String> {
         if text.len().max(name.len()) > TEXT_BYTES_MAX {
-            return Err(format!("The search text and the name are each limited to {TEXT_BYTES_MAX} bytes"));
+            return Err(format!("The 'Search' and 'Name' fields are each limited to {TEXT_BYTES_MAX} bytes"));
         }
         if TESTS.iter().all(|(known, _)| *known != test) {
             return Err("Select an option in the 'Operator' list".into());

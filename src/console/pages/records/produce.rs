@@ -41,7 +41,8 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
     let copy = RecordDraft::of_copy(&visit).await?;
     // Otherwise a part that was shown as binary data, or the reverse, would count as edited.
     if copy.as_ref().is_some_and(|copy| copy.schema_ids() != visit.text("copy-schemas")) {
-        let why = "The availability of the record's schema has changed since you opened this form. Reload the form";
+        let why = "The original record's schema has become available or unavailable since you opened this form. Reload \
+            the form";
         return Err(PageFailure::new(409, why));
     }
     match Box::pin(store(&visit, copy.as_ref().unwrap_or(&RecordDraft::default()))).await {
@@ -141,7 +142,9 @@ async fn encoded(visit: &Visit, part: KeyOrValue, original: &DraftPart) -> Resul
         let parsed = worker.parsed(&schema)?;
         let indexes = match parsed.message_types().len() {
             ..=1 => Vec::new(),
-            _ if message.is_empty() => return Err(SchemaError("it has several message types; select one".into())),
+            _ if message.is_empty() => {
+                return Err(SchemaError("the schema has several message types; select one".into()));
+            }
             _ => parsed.message_named(&message)?,
         };
         let mut bytes = SchemaRef::Id(schema.id).prefix(schema.schema_type, &indexes);

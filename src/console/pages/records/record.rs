@@ -101,7 +101,7 @@ async fn read(
         (start, _) if offset < start => return Err(missing(&format!("records before offset {start} were deleted"))),
         (_, end) if offset >= end => {
             return Err(missing(&format!(
-                "offsets from {end} (the last stable offset) on are not written or not committed yet"
+                "records at or after the last stable offset ({end}) have not been written or committed yet"
             )));
         }
         _ => {}
@@ -178,8 +178,9 @@ fn body(
         @match original {
             Some(Ok(original)) => {
                 @if original.0.timestamp_ms > found.0.timestamp_ms.saturating_add(60_000) {
-                    (banner(Tone::Warn, "The record shown as the original may be a different record", html! {
-                        p { "It is newer than this dead-letter record. The source topic may have been recreated." }
+                    (banner(Tone::Warn, "The record shown may not be the original record", html! {
+                        p { "The record at the original offset is newer than this dead-letter record. The source topic \
+                            may have been recreated." }
                     }))
                 }
                 div.columns { div.stack { (own) } div.stack { (parts(visit, &original, "Original ", worker)) } }

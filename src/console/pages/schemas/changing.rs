@@ -99,13 +99,13 @@ fn deletion_page(visit: &Visit, schemas: Option<&RegistrySnapshot>) -> Result<Co
             ("Delete version", format!("This deletes version {version}{only}"), action)
         }
         None => {
-            let effect = format!("This deletes the subject with its {}", counted(versions.len(), "version"));
+            let effect = format!("This deletes the subject and its {}", counted(versions.len(), "version"));
             ("Delete subject", effect, deletion_link(visit, subject))
         }
     };
     let after = "This is a soft delete: consumers can still decode stored records by their schema ID. Producers that \
-                 look up a deleted schema fail, unless they register it again. New versions are no longer checked \
-                 against it.";
+                 look up a deleted schema fail unless they register it again. Compatibility checks for new versions \
+                 ignore deleted schemas.";
     let body = html! {
         (banner(Tone::Warn, &effect, html! { p { (after) } }))
         @if schemas.allows_to("DELETE", &["subjects", subject]) {

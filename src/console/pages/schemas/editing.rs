@@ -93,8 +93,8 @@ impl EditedSubject {
             return Ok(());
         }
         let why = format!(
-            "The latest version changed to {} while you were editing, so nothing was registered. Check compatibility \
-             again to compare your schema with it",
+            "The latest version changed to {} while you were editing, so your schema was not registered. Check \
+             compatibility again to compare your schema with that version",
             latest.version
         );
         Err(PageFailure::new(409, why))
@@ -148,7 +148,7 @@ async fn preview(visit: &Visit, subject: &EditedSubject, draft: ShownVersion) ->
         (true, None, _) => (Tone::Good, "The schema is valid. It would be the subject's first version".to_owned()),
         (true, _, Some("NONE")) => (Tone::Warn, "The schema is valid, but level NONE checks no compatibility".into()),
         (true, _, Some(level)) => (Tone::Good, format!("The schema is compatible at level {level}")),
-        (true, _, None) => (Tone::Plain, "The schema passes the subject's compatibility check, if it has one".into()),
+        (true, _, None) => (Tone::Plain, "The schema would be accepted; the compatibility level is unknown".into()),
     };
     let findings = verdict.messages.iter().filter_map(|message| readable(message)).take(FINDINGS_SHOWN_MAX);
     let findings = html! { @if !verdict.is_compatible { ul { @for it in findings { li.prose { (name(&it)) } } } } };

@@ -148,7 +148,7 @@ fn difference_link(visit: &Visit, subject: &str, from: i32, to: i32) -> Link {
 
 fn no_subjects(has_registry: bool) -> Markup {
     let next = html! {
-        @if has_registry { p { "Subjects are shown only for topics you can describe." } }
+        @if has_registry { p { "Subjects are shown only for topics you have permission to describe." } }
         p {
             "Every node includes a Confluent-compatible schema registry. To enable it, add the setting below "
             "to each node. Then set your clients' " code { "schema.registry.url" } " to that listener."

@@ -11,7 +11,7 @@ pub(super) async fn consumers(visit: Visit) -> PageOutcome {
     let topic = named_topic(&visit).await?.name;
     let (held, groups) = join(transactions::holding(&visit, &[&topic]), groups::of_topic(&visit, &topic)).await;
     topic_page(&visit, &topic, "consumers")
-        .summary(html! { "Consumer groups that read this topic, and their lag in it." })
+        .summary(html! { "Consumer groups that read this topic, and their lag." })
         .body(html! { div { (held) } (groups) })
         .live()
         .show()
@@ -27,7 +27,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     )
     .await;
     topic_page(&visit, &topic, "activity")
-        .summary(html! { "Clients that use this topic, and its key distribution." })
+        .summary(html! { "Clients that use this topic, and the distribution of record keys." })
         .body(html! { (held) (clients) (keys) })
         .show()
 }

@@ -16,8 +16,8 @@ use ottla_client::facts::{TopicLoad, TopicLoads};
 use ottla_client::{ReplicationHealth, TopicDescription};
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
-const COUNT_NOTE: &str = "Record counts are end offsets minus start offsets. Compacted topics and topics with \
-    transactions can hold fewer records than that. A dash means that the count is unknown.";
+const COUNT_NOTE: &str = "Record counts are calculated as end offset minus start offset. Compacted topics and topics \
+    with transactions can hold fewer records than shown. A dash means that the count is unknown.";
 
 struct TopicListRow<'a> {
     topic: &'a TopicDescription,

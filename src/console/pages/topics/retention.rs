@@ -49,7 +49,7 @@ impl RetentionLimits {
         }
         let details = html! {
             @for effect in effects { p { (effect) } }
-            p { "Deleted records cannot be recovered. Consumers lose any of them that they have not read." }
+            p { "Deleted records cannot be recovered. Records are deleted even if consumers have not read them." }
         };
         banner(Tone::Warn, "This change shortens retention and has not been saved yet", details)
     }
@@ -72,7 +72,7 @@ async fn expired(visit: &Visit, topic: &TopicDescription, retention_ms: i64) -> 
         }
     }
     let (age, share) = (time_span(retention_ms), format!("{} of {}", grouped(older), counted(all, "offset")));
-    format!("Records older than {age} will be deleted. Currently that is {share}.{}", unknown(topic, known))
+    format!("Records older than {age} will be deleted. This currently affects {share}.{}", unknown(topic, known))
 }
 
 async fn oversized(visit: &Visit, topic: &TopicDescription, limit: u64) -> String {
@@ -91,6 +91,6 @@ async fn oversized(visit: &Visit, topic: &TopicDescription, limit: u64) -> Strin
 fn unknown(topic: &TopicDescription, known: usize) -> String {
     match topic.partitions.len().saturating_sub(known) {
         0 => String::new(),
-        missing => format!(" This leaves out {} that could not be checked.", counted(missing, "partition")),
+        missing => format!(" The estimate excludes {} that could not be checked.", counted(missing, "partition")),
     }
 }
