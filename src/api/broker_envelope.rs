@@ -56,7 +56,12 @@ pub(crate) fn open(ctx: &Context, envelope: &EnvelopeRequest) -> Result<Arc<Conn
             format!("{api:?} requests cannot be forwarded between brokers"),
         ));
     }
-    let malformed = || ApiError::new(ErrorCode::PrincipalDeserializationFailure, "malformed principal or address");
+    let malformed = || {
+        ApiError::new(
+            ErrorCode::PrincipalDeserializationFailure,
+            "the forwarded request has a malformed principal or address",
+        )
+    };
     let client = envelope.request_principal.as_ref().and(forward::enveloped_client(&ctx.connection, envelope));
     let mut client = client.ok_or_else(malformed)?;
     (client.is_in_process, client.registered) = (true, Arc::clone(ctx.connection.enveloped.get_or_init(Arc::default)));

@@ -491,7 +491,7 @@ pub(super) fn admit_old(frame: &Bytes, controller: bool, old: impl FnOnce() -> b
         return Err(format!("{} version {version} is not supported", api.name));
     }
     let Some(shape) = schema::request(api_key, version) else {
-        return Err(format!("{} version {version} has no schema", api.name));
+        return Err(format!("cannot parse {} version {version}: the broker has no schema for this version", api.name));
     };
     guard::walk(shape, &body).map_err(|malformed| format!("{} version {version}: {malformed}", api.name))?;
     Ok(Admitted::Call { api, request, body })

@@ -196,7 +196,12 @@ impl Duties {
             }
             if work.places > 0 || !work.root.is_empty() {
                 let (records_removed, keys_destroyed) = (work.records_removed, work.keys_destroyed.len());
-                tracing::info!(order = job, records_removed, keys_destroyed, "job completed on this node");
+                tracing::info!(
+                    order = job,
+                    records_removed,
+                    keys_destroyed,
+                    "erasure or encryption job completed on this node"
+                );
             }
             self.done.remove(&job);
         }

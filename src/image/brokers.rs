@@ -226,7 +226,7 @@ impl Brokers {
 
     fn registered(&mut self, id: BrokerId, epoch: i64) -> Result<&mut Broker, String> {
         let broker = self.by_id.get_mut(&id).filter(|broker| broker.epoch == epoch);
-        broker.map(Arc::make_mut).ok_or_else(|| format!("broker {id} is not registered at epoch {epoch}"))
+        broker.map(Arc::make_mut).ok_or_else(|| format!("broker {id} is not registered with broker epoch {epoch}"))
     }
 }
 

@@ -275,7 +275,7 @@ impl MetadataRecord {
             }
             tag::TIER => MetadataRecord::Tier(TierRecord::decode(body)?),
             tag::ORDER => MetadataRecord::Order(JobChange::decode(body)?),
-            _ => return Err(MalformedMetadata("unknown record tag: written by a newer release")),
+            _ => return Err(MalformedMetadata("unknown record tag: the metadata was written by a newer release")),
         })
     }
 }

@@ -172,7 +172,7 @@ impl Topics {
     ) -> Result<(), String> {
         let topic = self.topic_mut(id)?;
         let partition = usize::try_from(index).ok().and_then(|index| topic.partitions.get_mut(index));
-        partition.ok_or_else(|| format!("partition {index} of {id} does not exist"))?.apply(change);
+        partition.ok_or_else(|| format!("partition {index} of topic ID {id} does not exist"))?.apply(change);
         Ok(())
     }
 

@@ -148,7 +148,7 @@ pub(crate) fn schema_list(call: &RegistryCall, state: &RegistryState) -> Result<
     if page.iter().map(|one| one.content.bytes()).sum::<usize>() > PAGE_BYTES_MAX {
         return Err(WebError::new(
             422,
-            "The response would exceed 64 MiB: request fewer schemas with limit and offset",
+            "The response would exceed 64 MiB: use the limit and offset parameters to request fewer schemas",
         ));
     }
     let aliases_of =

@@ -116,7 +116,7 @@ impl SchemaRegistry {
         let record_bytes_max = || self.0.follower.topic_settings().max_message_bytes.unsigned_abs() as usize;
         match bytes > SMALL_BYTES && bytes / 2 > record_bytes_max() {
             true => Err(errors::too_large(format!(
-                "its size ({bytes} bytes) is far above the max.message.bytes of the registry's topic"
+                "its size ({bytes} bytes) exceeds the max.message.bytes of the registry's topic"
             ))),
             false => Ok(()),
         }

@@ -71,7 +71,9 @@ impl LinkedSchema {
             let found = state.version(&to, version, true).ok_or_else(|| errors::no_such_reference(&to, version))?;
             bytes += found.content.schema.len();
             if names.len() > REFERENCED_MAX || bytes > REFERENCED_BYTES_MAX {
-                let why = format!("the schema's references exceed {REFERENCED_MAX} schemas or 16 MiB in total");
+                let why = format!(
+                    "the schema references more than {REFERENCED_MAX} schemas, or more than 16 MiB of schemas in total"
+                );
                 return Err(errors::invalid_schema(why));
             }
             path.push((&found.subject, found.content.references.iter(), Some((name.clone(), Arc::clone(found)))));

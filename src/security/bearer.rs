@@ -128,7 +128,10 @@ impl TokenRules {
         }
         let scope = words(&claims[&self.scope_claim]);
         if let Some(missing) = self.required_scope.iter().find(|wanted| !scope.contains(&wanted.as_str())) {
-            return Err(TokenRefusal { status: "insufficient_scope", why: format!("the token lacks scope {missing}") });
+            return Err(TokenRefusal {
+                status: "insufficient_scope",
+                why: format!("the token lacks the required scope {missing}"),
+            });
         }
         let user = claims[&self.subject_claim].as_str().map(trim).filter(|user| !user.is_empty());
         let user = user.ok_or_else(|| invalid(format!("the token has no {} claim", self.subject_claim)))?.to_owned();

@@ -105,11 +105,15 @@ pub(super) fn token_rules(
     let url = url.ok_or_else(|| format!("{KEYS_URL} is required to verify token signatures"))?;
     let audiences = settings.sasl_oauthbearer_expected_audience.clone();
     if audiences.is_empty() && !settings.sasl_oauthbearer_allow_unverified_audience {
-        return Err("set sasl.oauthbearer.expected.audience, or sasl.oauthbearer.allow.unverified.audience=true".into());
+        return Err("no token audience is configured: set sasl.oauthbearer.expected.audience, or \
+             sasl.oauthbearer.allow.unverified.audience=true"
+            .into());
     }
     let issuer = filled(&settings.sasl_oauthbearer_expected_issuer).map(str::to_owned);
     if issuer.is_none() && !settings.sasl_oauthbearer_allow_unverified_issuer {
-        return Err("set sasl.oauthbearer.expected.issuer, or sasl.oauthbearer.allow.unverified.issuer=true".into());
+        return Err("no token issuer is configured: set sasl.oauthbearer.expected.issuer, or \
+             sasl.oauthbearer.allow.unverified.issuer=true"
+            .into());
     }
     let access = web_access(KEYS_URL, url, entry, around)?.retrying(
         settings.sasl_oauthbearer_jwks_endpoint_retry_backoff_ms,

@@ -86,7 +86,7 @@ async fn execute(
 ) -> AdminResponse {
     let AdminCommand::Backup { destination, own_copies } = command;
     if !destination.is_absolute() {
-        return AdminResponse::Failed(format!("{}: not an absolute path", destination.display()));
+        return AdminResponse::Failed(format!("backup destination {} is not an absolute path", destination.display()));
     }
     let shown = destination.display().to_string();
     // One directory is copied after the other: no log may move from one that is still to be copied to one that was.

@@ -11,7 +11,7 @@ const FILES_MIN: u64 = 100;
 /// Raises the soft limit as far as the system allows.
 pub(super) fn raise_limit() {
     if let Err(failure) = system::raise_open_files_limit() {
-        tracing::warn!(%failure, "cannot raise the limit of open files (ulimit -n)");
+        tracing::warn!(%failure, "cannot raise the open file limit (ulimit -n)");
     }
 }
 

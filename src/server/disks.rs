@@ -178,7 +178,9 @@ fn open_records(
 fn with_ring(directory: DataDir, ring: Option<&KeyRing>) -> Result<Arc<DataDir>, String> {
     let usable = match ring {
         Some(ring) => directory.use_key_ring(ring).map_err(|failure| failure.0),
-        None if directory.is_encrypted() => Err("it is encrypted, but ottla.encryption.root.key is not set".into()),
+        None if directory.is_encrypted() => {
+            Err("the log directory is encrypted, but ottla.encryption.root.key is not set".into())
+        }
         None => Ok(()),
     };
     if let Err(why) = usable {

@@ -55,7 +55,10 @@ impl Manifest {
         };
         let manifest: Manifest = serde_json::from_slice(&text).map_err(|e| failed(&e))?;
         if manifest.format != FORMAT {
-            return Err(failed(&format!("unsupported format {}: this version supports {FORMAT}", manifest.format)));
+            return Err(failed(&format!(
+                "unsupported backup format {}: this version of Ottla supports format {FORMAT}",
+                manifest.format
+            )));
         }
         Ok(Some(manifest))
     }
@@ -74,7 +77,9 @@ impl Manifest {
     /// Describes the first listed file that is missing or has the wrong size.
     pub fn missing(&self, folder: &Path) -> Option<String> {
         let wrong = |(path, bytes): &&(PathBuf, u64)| !fs::metadata(folder.join(path)).is_ok_and(|m| m.len() == *bytes);
-        self.files.iter().find(wrong).map(|(path, bytes)| format!("{} is missing or not {bytes} bytes", path.display()))
+        self.files.iter().find(wrong).map(|(path, bytes)| {
+            format!("{} is missing or does not have the expected size of {bytes} bytes", path.display())
+        })
     }
 
     /// Makes everything in `folder` durable and then writes the manifest, which lists it.

@@ -326,7 +326,10 @@ impl Pass {
     }
 
     fn unreadable(&self, header: &BatchHeader, error: &dyn std::fmt::Display) -> String {
-        format!("log {}: batch at offset {}: {error}", self.number, header.base_offset)
+        format!(
+            "partition storage ID {}: cannot compact the batch at offset {}: {error}",
+            self.number, header.base_offset
+        )
     }
 }
 

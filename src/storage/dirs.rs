@@ -125,7 +125,8 @@ impl LockedDir {
         match lock.try_lock() {
             Ok(()) => {}
             Err(fs::TryLockError::WouldBlock) => {
-                let why = format!("log.dirs: {shown} is in use by another process, which holds its lock");
+                let why =
+                    format!("log.dirs: {shown} is in use by another process, which holds the directory's .lock file");
                 return Err(NotTaken::InUse(why));
             }
             Err(fs::TryLockError::Error(e)) => return Err(unwritable(path, &format!("lock {shown}"), &e)),
@@ -365,7 +366,9 @@ impl DataDir {
         let shown = locked.path.display();
         let identity =
             locked.identity.as_ref().ok_or_else(|| format!("{shown}: not formatted (no meta.properties)"))?;
-        let lock = locked.lock.try_clone().map_err(|e| format!("log.dirs: cannot keep {shown} locked: {e}"))?;
+        let lock = locked.lock.try_clone().map_err(|e| {
+            format!("log.dirs: cannot open {shown}: failed to duplicate the file descriptor of its .lock file: {e}")
+        })?;
         let mut engine_options = options.engine.clone();
         if let Some(space) = space_of(&locked.path) {
             // Smaller files let a small volume reclaim space in smaller steps.
@@ -404,7 +407,8 @@ impl DataDir {
         let [_, newest] = FORMAT_VERSIONS_PACKED;
         if stored_version > newest {
             return Err(format!(
-                "log.dirs: {} has format {stored_version}, but this binary supports up to {newest}: upgrade Ottla",
+                "log.dirs: {} has format {stored_version}, but this binary supports storage formats up to {newest}: \
+                 upgrade Ottla",
                 path.display()
             ));
         }
@@ -521,7 +525,7 @@ impl DataDir {
     /// The directories that this one was last used with. Blocking.
     pub fn siblings(&self) -> Result<Option<Siblings>, StorageFailure> {
         let row = self.home.engine.value(Family::State, &keys::siblings())?;
-        let malformed = || StorageFailure("malformed data directory list".into());
+        let malformed = || StorageFailure("the stored list of data directories is malformed".into());
         row.map(|row| Siblings::decode(&row).ok_or_else(malformed)).transpose()
     }
 

@@ -106,7 +106,7 @@ impl IndexReader {
                 Err(wanted) => self.load(wanted).await?,
             }
         }
-        Err(TierError::Unavailable("too many concurrent tier index reads".into()))
+        Err(TierError::Unavailable("too many concurrent reads of the tiered storage index".into()))
     }
 
     /// The runs from the one with the offset of `query` on, if that needs no request. Otherwise `wake` is called when

@@ -132,7 +132,10 @@ impl Packs {
         stored: Bytes,
     ) -> Result<(RunHead, Vec<Vec<Bytes>>), TierError> {
         if stored.len() != run.length as usize || run.head_length > run.length {
-            return Err(TierError::Unreadable(format!("a section of {} has an invalid length", name_of(run.pack))));
+            return Err(TierError::Unreadable(format!(
+                "a section of tiered storage object {} has an invalid length",
+                name_of(run.pack)
+            )));
         }
         let opener = self.opener(id, run).await?;
         let open = move || {

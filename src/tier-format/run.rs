@@ -269,7 +269,7 @@ impl RunOpener {
         blocks.last_mut().into_iter().for_each(|last| last.to = self.run.to);
         match is_whole && blocks.is_sorted_by(|earlier, later| earlier.to < later.to) {
             true => Ok(RunHead { blocks, aborted }),
-            false => Err(self.unreadable("the header does not match the tier manifest")),
+            false => Err(self.unreadable("the header does not match the tiered storage manifest")),
         }
     }
 

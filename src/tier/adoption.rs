@@ -111,7 +111,7 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     }
     if !groups.is_empty() {
         submit(parts, groups).await?;
-        tracing::info!(?scope, "updated the tier manifest from the bucket");
+        tracing::info!(?scope, "updated the tiered storage manifest from the bucket");
     }
     Ok(newest.map_or(0, |(_, written_ms)| written_ms))
 }
@@ -189,7 +189,9 @@ async fn indexed_packs(
         match listed {
             Err(TierError::Missing(_) | TierError::Unreadable(_)) if scope.is_rebuild() => {}
             Err(TierError::Missing(name)) => {
-                return Err(TierError::Unreadable(format!("the index {name} is missing; run `ottla tier rebuild`")));
+                return Err(TierError::Unreadable(format!(
+                    "the index object {name} is missing from the bucket; run `ottla tier rebuild`"
+                )));
             }
             listed => packs.extend(listed?.into_keys()),
         }

@@ -23,9 +23,9 @@ const QUICK_LISTING: Duration = Duration::from_secs(5);
 /// The most unknown packs that are remembered, and that an error names.
 const UNKNOWN_MAX: usize = 1_000_000;
 const NAMES_MAX: usize = 20;
-const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket. The broker logged these \
-    offsets during the last recovery or `ottla tier rebuild`. Restore the objects and run `ottla tier rebuild`, or \
-    delete the affected records";
+const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket. The affected offsets were \
+    written to the broker log during the last recovery or `ottla tier rebuild`. Restore the objects and run `ottla \
+    tier rebuild`, or delete the affected records";
 
 /// What the last listing found.
 struct BucketListing {

@@ -23,9 +23,9 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
         }
         if !keys.put_again(id).await? {
             failure = Some(TierError::Unreadable(format!(
-                "the object `keys/{id:016x}` is missing from the bucket. It holds an encryption key of which this \
-                 broker has no cached copy, so records encrypted with that key cannot be read. Restore the object \
-                 and check the bucket's lifecycle rules"
+                "the object `keys/{id:016x}` is missing from the bucket. It holds an encryption key that this broker \
+                 has not cached, so records encrypted with that key cannot be read. Restore the object and check the \
+                 bucket's lifecycle rules"
             )));
         } else if is_needed(&parts.metadata.image(), id) {
             tracing::warn!(

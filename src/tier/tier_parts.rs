@@ -162,7 +162,7 @@ fn active_brokers(image: &ClusterImage) -> impl Iterator<Item = BrokerId> {
 }
 
 fn refused(why: ApiError) -> TierError {
-    TierError::Unavailable(format!("the controller did not update the manifest: {why}"))
+    TierError::Unavailable(format!("the controller did not update the tiered storage manifest: {why}"))
 }
 
 fn millis(setting: i64) -> Duration {

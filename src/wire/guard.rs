@@ -150,7 +150,7 @@ impl Walk<'_> {
         match length {
             Some(length) => self.cursor.take(length).map(drop),
             None if nullable => Ok(()),
-            None => Err(self.cursor.malformed("null in a non-nullable field")),
+            None => Err(self.cursor.malformed("null value in a non-nullable field")),
         }
     }
 

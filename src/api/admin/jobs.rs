@@ -124,8 +124,8 @@ pub(super) async fn list(ctx: &Context, asked: JobsInquiry) -> Result<JobList, A
     let all = JobPageInquiry { with_hashes: true, ..JobPageInquiry::default() };
     let JobPage { cluster_id, orders: jobs, next } = page_of(ctx, &image, ids, &all, ANSWER_BYTES_MAX).await?;
     if next.is_some() && asked.id.is_none() {
-        let why = "the list of erasure and encryption jobs needs several responses, but this `ottla` CLI reads only \
-            one. Use a CLI of the same version as the broker";
+        let why = "the list of erasure and encryption jobs is too large for one response, and this `ottla` CLI does \
+            not support pagination. Use a CLI of the same version as the broker";
         return Err(ApiError::new(ErrorCode::MessageTooLarge, why));
     }
     Ok(JobList { cluster_id, in_effect: if is_in_effect { image.orders.latest() } else { 0 }, orders: jobs })

@@ -78,7 +78,10 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         KeysInquiry::NAME => run(ctx, json, jobs::keys).await,
         UpgradeInquiry::NAME => run(ctx, json, upgrade::report).await,
         SkipDamaged::NAME => run(ctx, json, damage::skip).await,
-        _ => Err(ApiError::new(ErrorCode::UnsupportedVersion, "the broker's version does not support this request")),
+        _ => Err(ApiError::new(
+            ErrorCode::UnsupportedVersion,
+            "this broker's version of Ottla does not support this request",
+        )),
     }
 }
 

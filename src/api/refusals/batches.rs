@@ -118,9 +118,9 @@ fn out_of_turn(topic: &Topic, partition: &Partition, sent: SentBatch, refused: &
     let known = producers.into_iter().flatten().find(|producer| producer.id == id);
     let name = format!("{}-{}", topic.name, sent.partition);
     if refused.code == ErrorCode::InvalidProducerEpoch {
-        let newer = known
-            .filter(|known| known.epoch > epoch)
-            .map(|known| format!(", but the partition already has records from its epoch {}", known.epoch));
+        let newer = known.filter(|known| known.epoch > epoch).map(|known| {
+            format!(", but the partition already has records from this producer with epoch {}", known.epoch)
+        });
         let (why, newer) = (reason_of(refused.code).map_or("", |(_, why)| why), newer.unwrap_or_default());
         return format!("Producer {id} sent a batch with epoch {epoch} to {name}{newer}. {why}").into();
     }

@@ -83,7 +83,8 @@ impl MessageField for DeliveryBatch {
         let (first, last) = (Offset::read(message, name)?, Offset::read(message, name)?);
         let (state, count) = (i8::read(message, name)?, i16::read(message, name)?);
         message.tagged_fields(|_, _| Ok(false))?;
-        let impossible = || format!("{name}: {first} to {last} in state {state}, delivered {count} times");
+        let impossible =
+            || format!("{name} is invalid: offsets {first} to {last}, delivery state {state}, delivery count {count}");
         DeliveryBatch::checked(first, last, state, count).ok_or_else(impossible)
     }
 }

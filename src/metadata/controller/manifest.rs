@@ -94,7 +94,9 @@ impl ControllerRequest for ManifestChange {
                 change_standing(image, after, standing)
             }
             ManifestChange::Standing { .. } => {
-                return Err(refused("cannot update which cluster owns the bucket: another broker updated it first"));
+                return Err(refused(
+                    "cannot update the bucket's ownership record: another broker changed it concurrently",
+                ));
             }
             ManifestChange::Adopt(bytes) => adopted(image, &bytes).map_err(refused)?,
         };
@@ -179,7 +181,7 @@ fn commit_index(image: &ClusterImage, commit: IndexCommit) -> Result<Vec<Cluster
     let place = after.map(|it| it.place).filter(|place| Some(*place) != before.map(|it| it.place));
     if written.iter().chain(place.iter().map(|it| &it.pack)).any(|id| state(id) != Some(PackState::Begun)) {
         return Err(format!(
-            "cannot update tiered storage index {number}: an upload that it needs is no longer in progress"
+            "cannot update tiered storage index {number}: the update refers to an upload that is no longer in progress"
         ));
     }
     let mut records = Vec::from_iter(place.map(|place| {

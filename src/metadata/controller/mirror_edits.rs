@@ -116,8 +116,8 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
             if !Failback::was_abandoned(image, topic) && own.stops.first().is_some_and(|stop| stop.epoch >= epoch) =>
         {
             return Err(invalid(format!(
-                "this cluster has the newer records of topic {name}: it was the target of the last cutover. Run the \
-                 failback on the other cluster"
+                "cannot fail back topic {name}: this cluster was the target of the last cutover, so it has the newer \
+                 records. Run the failback on the other cluster"
             )));
         }
         _ if topic.partitions.len() != taken.stops.len() => {

@@ -15,6 +15,7 @@ pub fn on_deletion(round: &Round, topic: &Topic) -> Option<MetadataRecord> {
 /// Refuses to add partitions to a topic that has those of its source.
 pub fn check_not_mirrored(round: &Round, topic: &Topic) -> Result<(), ApiError> {
     let Some(note) = MirroredTopic::of(round.image(), topic).filter(MirroredTopic::is_closed) else { return Ok(()) };
-    let why = format!("Topic {} is mirrored by {}: add the partitions on the source cluster.", topic.name, note.mirror);
+    let why =
+        format!("Topic {} is managed by mirror {}: add the partitions on the source cluster.", topic.name, note.mirror);
     Err(ApiError::new(ErrorCode::PolicyViolation, why))
 }

@@ -358,7 +358,8 @@ impl MirrorRound<'_> {
         };
         if stopping.len() != ends.len() || !stopping.iter().all(fits) {
             return Err(invalid(
-                "a mirrored topic was added, removed, given more partitions or failed during the cutover",
+                "cannot complete the cutover: while it was in progress, a mirrored topic failed, gained partitions, \
+                 or was added or removed",
             ));
         }
         let most = if sabotage::on(sabotage::StoppedOneByOne) { 1 } else { usize::MAX };

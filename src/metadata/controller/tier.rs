@@ -143,7 +143,9 @@ impl ControllerRequest for ChangeTier {
             }
             TierChange::Owner { before, after } if image.tier.owner == before => claim(image, after),
             TierChange::Owner { .. } => {
-                return Err(refused("cannot update which cluster owns the bucket: another broker updated it first"));
+                return Err(refused(
+                    "cannot update the bucket's ownership record: another broker changed it concurrently",
+                ));
             }
         };
         decide(round, |_| Some(records));
@@ -178,7 +180,7 @@ fn decide(round: &mut Round, rule: impl FnOnce(&ClusterImage) -> Option<Vec<Tier
 
 fn begin(image: &ClusterImage, pack: PackId, job: u32, keys: Vec<(u64, TierKey)>) -> Result<Vec<TierRecord>, ApiError> {
     if let Some(other) = image.tier.owner.other {
-        return Err(refused(format!("cannot upload: another cluster owns the bucket (ownership claim {other})")));
+        return Err(refused(format!("cannot upload: another cluster owns the bucket (ownership generation {other})")));
     }
     if image.tier.pack(pack).is_some() {
         return Err(refused(format!("data object {pack} already exists")));

@@ -56,8 +56,9 @@ pub(super) fn check_turning_off(
          `remote.storage.enable=false,remote.log.delete.on.disable=true`. To copy the remote data back to the brokers \
          before you disable remote storage, set `ottla.tier.fetch.back=true`."
     } else if has_runs() {
-        "The topic still has records in tiered storage. To copy them back to the brokers, the topic needs \
-         `remote.storage.enable=true,ottla.tier.fetch.back=true`. Try again when `ottla status` shows that none remain."
+        "The topic still has records in tiered storage. To copy them back to the brokers, configure the topic with \
+         `remote.storage.enable=true,ottla.tier.fetch.back=true`. Try again when `ottla status` shows that none \
+         remain."
     } else {
         return Ok(());
     };

@@ -196,7 +196,9 @@ impl RaftNode {
         match self.raft.initialize(members).await {
             // A candidate or a leader was quicker, or an earlier process got this far.
             Ok(()) | Err(RaftError::APIError(InitializeError::NotAllowed(_))) => {}
-            Err(RaftError::Fatal(fatal)) => tracing::info!(%fatal, "raft stopped before the quorum was formed"),
+            Err(RaftError::Fatal(fatal)) => {
+                tracing::info!(%fatal, "the Raft node stopped before the quorum was formed")
+            }
             Err(RaftError::APIError(refused)) => {
                 self.stop_with_error(format!("cannot form the quorum: {refused}"));
             }

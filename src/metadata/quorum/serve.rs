@@ -52,7 +52,7 @@ impl RaftNode {
             }
         }
         if let Some(to) = to.filter(|to| *to != self.sender.me) {
-            return Err(format!("the request was addressed to voter {to}, but this node is {}", self.sender.me));
+            return Err(format!("the request was addressed to voter {to}, but this node is voter {}", self.sender.me));
         }
         match request {
             PeerRequest::KnowsSender => {

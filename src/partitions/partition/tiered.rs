@@ -138,8 +138,8 @@ impl Partition {
             let log_end = log.log_end();
             tracing::warn!(
                 partition = %self.name(), log_end, end,
-                "resetting the leader's local log to start after the last tiered offset, because the log ends too \
-                 early or diverges from tiered storage"
+                "resetting the leader's local log to start after the last tiered offset, because the local log is \
+                 behind tiered storage or has diverged from it"
             );
             if self.restart_log(core, end, Producers::new()).is_err() {
                 core.go_offline(ErrorCode::KafkaStorageError);

@@ -54,7 +54,9 @@ impl NoCopy {
                 format!("the replica on broker {broker} does not have the records needed for the repair")
             }
             NoCopy::Refused(code) => format!("broker {broker} returned {}", code.name()),
-            NoCopy::Different => format!("the copy on broker {broker} has different batches"),
+            NoCopy::Different => {
+                format!("the copy on broker {broker} has batches that do not match this replica's log")
+            }
         }
     }
 }

@@ -45,7 +45,7 @@ impl V2Call {
             return Err(WebError::new(415, format!("HTTP 415 Unsupported Media Type: Content-Type must be {PLAIN}")));
         }
         if json_tree_cost(&body) > PARSED_BYTES_MAX {
-            return Err(WebError::new(413, "The request body has too many values"));
+            return Err(WebError::new(413, "The request body contains too many JSON values"));
         }
         compute(&self.request.caller, body.len(), move || parse(&body)).await
     }

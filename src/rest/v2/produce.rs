@@ -184,7 +184,11 @@ async fn schema_of(
         _ => error,
     })?;
     if found.schema_type != schema_type {
-        return Err(unusable(&format!("the schema is {}, not {}", found.schema_type.name(), schema_type.name())));
+        return Err(unusable(&format!(
+            "the schema type is {}, but the request's Content-Type requires {}",
+            found.schema_type.name(),
+            schema_type.name()
+        )));
     }
     Ok(Some(found))
 }

@@ -88,7 +88,8 @@ fn content_type(call: &V2Call, format: EmbeddedFormat) -> Result<&'static str, W
             offered.extend(others.map(EmbeddedFormat::media_type));
         }
     }
-    let why = || format!("This consumer instance uses format {}, so Accept must be {}", format.name(), offered[0]);
+    let why =
+        || format!("This consumer instance uses format {}, so the Accept header must be {}", format.name(), offered[0]);
     call.request.accepted(&offered).map_err(|_| WebError::new(40601, why()))
 }
 

@@ -198,7 +198,7 @@ impl<'a> AvroDecoder<'a> {
 
     fn bytes(&mut self, id: AvroId, length: usize) -> Result<(), SchemaError> {
         let bytes = self.take(length)?;
-        let too_long = || SchemaError(format!("a decimal of {length} bytes is too long"));
+        let too_long = || SchemaError(format!("a decimal value is too long ({length} bytes)"));
         match self.logical_of(id) {
             Some(AvroLogical::Decimal { scale, .. }) => {
                 Decimal::of_bytes(bytes, scale).ok_or_else(too_long)?.write(self.out);

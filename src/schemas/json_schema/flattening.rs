@@ -189,8 +189,8 @@ impl<'a> JsonFlattener<'a, '_> {
                 let links = self.children(place, members, true)?;
                 let test = if links.is_empty() { false.into() } else { object([(keyword, links.into())]) };
                 let refusal = self.probe(JsonProbe::Refusal(match keyword {
-                    "anyOf" => "the value matches no anyOf schema",
-                    _ => "the value matches either none or several of the schemas in oneOf",
+                    "anyOf" => "the value matches none of the schemas in anyOf",
+                    _ => "the value does not match exactly one of the schemas in oneOf",
                 }));
                 self.definition.all_of.push(object([("if", test), ("else", refusal)]));
             }

@@ -59,7 +59,11 @@ pub(super) fn audit(
             report(format!("the RocksDB index does not list {} among this file's contents", shown(range.start)));
         });
         if file & SEALED != 0 && file >= next_file {
-            report("this file could be overwritten, because the counter that names new data files is too low".into());
+            report(
+                "this file could be overwritten, because its number is not below the next file number stored in the \
+                 RocksDB index"
+                    .into(),
+            );
         }
     }
     wrong.extend(counted.into_keys().map(|file| {

@@ -212,7 +212,7 @@ fn footer(path: &Path) -> io::Result<Option<&'static str>> {
     let handles = (0..4).try_fold(1, |at, _| varint_end(front, at));
     let padding_is_zero = handles.is_some_and(|at| front[at..].iter().all(|&byte| byte == 0));
     let sound = version == FOOTER_UNCHECKED_VERSION && padding_is_zero;
-    Ok((!sound).then_some("its footer is damaged"))
+    Ok((!sound).then_some("the SST file footer is damaged"))
 }
 
 fn varint_end(bytes: &[u8], from: usize) -> Option<usize> {

@@ -124,7 +124,7 @@ fn value_files(pace: &ScrubPace) -> Result<Vec<FileNumber>, StorageFailure> {
     let Store { files, values, .. } = &*pace.store;
     let last = values.end().file;
     let listed = value_format::list(&*files.disk, &folder_of(files.folder(), 0), VALUES);
-    let mut listed = listed.map_err(io_failed("cannot list the value log data files"))?;
+    let mut listed = listed.map_err(io_failed("cannot list the data files (value log)"))?;
     // A row that is read after the listing points to a file that the upkeep had not deleted then.
     let is_missing = |file: FileNumber| file <= last && listed.binary_search(&file).is_err();
     if last > 0 && is_missing(last) && values.end().file == last {

@@ -485,7 +485,15 @@ fn replay(
     let Some((_, salt)) = file.header else {
         // The last file may have been created and never written.
         let is_empty = last.is_some() && begin == 0 && file.is_zero_from(0)?;
-        return if is_empty { Ok(0) } else { damaged(": this is not the header expected for a value file".into()) };
+        return if is_empty {
+            Ok(0)
+        } else {
+            damaged(
+                ": this is not the header expected for a value file (a data file that stores records). The file is \
+                 damaged or was written by a newer version of Ottla"
+                    .into(),
+            )
+        };
     };
     let at = file.visit_whole_groups(salt, begin.max(FILE_HEADER_BYTES as u64)..u64::MAX, apply)?;
     if at == begin {

@@ -157,7 +157,7 @@ impl ColdRead {
             Some(epoch) if epoch != header.leader_epoch => {
                 let (base, found) = (header.base_offset, header.leader_epoch);
                 Err(format!(
-                    "log {}: the batch at offset {base} has leader epoch {found}, expected {epoch}",
+                    "partition storage ID {}: the batch at offset {base} has leader epoch {found}, expected {epoch}",
                     self.number
                 ))
             }
@@ -193,7 +193,9 @@ pub(crate) fn visit_aborted(
         aborted.is_some_and(&mut *visit)
     })?;
     match is_malformed {
-        true => Err(ReadFailure::Corrupt(format!("log {number}: malformed aborted transaction entry"))),
+        true => {
+            Err(ReadFailure::Corrupt(format!("malformed aborted transaction entry (partition storage ID {number})")))
+        }
         false => Ok(()),
     }
 }
@@ -212,14 +214,15 @@ fn sound_batch_by(
 ) -> Result<BatchHeader, String> {
     let base = keys::base_of_batch(number, key)
         .ok_or_else(|| format!("a batch has a malformed RocksDB index entry (partition storage ID {number})"))?;
-    let header = BatchHeader::parse(value).map_err(|_| format!("log {number}: malformed batch at offset {base}"))?;
+    let header = BatchHeader::parse(value)
+        .map_err(|_| format!("malformed batch at offset {base} (partition storage ID {number})"))?;
     if header.base_offset != base || header.size_bytes() != value.len() || header.magic != ottla_records::MAGIC {
         return Err(format!(
             "the batch at offset {base} does not match its index entry (partition storage ID {number})"
         ));
     }
     if !crc_matches(value) {
-        return Err(format!("log {number}: CRC mismatch in the batch at offset {base}"));
+        return Err(format!("CRC mismatch in the batch at offset {base} (partition storage ID {number})"));
     }
     Ok(header)
 }

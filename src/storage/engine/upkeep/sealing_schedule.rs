@@ -235,7 +235,7 @@ impl SealingSchedule {
             work.commit(ledger, Edits { ops: vec![ledger.sealing.put()], ..Edits::default() }).await?;
             work.figures.lock().is_converting = false;
             let directory = work.store.files.folder().parent().unwrap_or(work.store.files.folder());
-            tracing::info!(directory = %directory.display(), "converted to storage format 2");
+            tracing::info!(directory = %directory.display(), "log directory converted to storage format 2");
         }
         Ok(true)
     }
