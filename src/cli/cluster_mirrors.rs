@@ -81,7 +81,7 @@ pub(super) struct ClusterMirrorsArgs {
     #[arg(value_name = "MIRROR", conflicts_with = "mirror")]
     name: Option<String>,
 
-    /// The mirror name, as an alternative to the argument
+    /// The mirror name, as an alternative to the MIRROR argument
     #[arg(long, value_name = "NAME", required_unless_present_any = ["list", "describe", "verb"])]
     mirror: Option<String>,
 
@@ -102,8 +102,8 @@ pub(super) struct ClusterMirrorsArgs {
     #[arg(long)]
     force: bool,
 
-    /// With --failback: the file to create for records that exist only on this cluster. The format is that of `consume
-    /// --json`
+    /// With --failback: save the records that exist only on this cluster to this new file, in the format of `ottla
+    /// consume --json`
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
 
@@ -132,7 +132,7 @@ pub(super) struct ClusterMirrorsArgs {
 #[derive(Args)]
 #[group(required = true, multiple = false)]
 struct MirrorActionArgs {
-    /// The action, as an alternative to the flag of the same name
+    /// The action to perform. Each action can also be given as a flag, such as --start instead of `start`
     #[arg(value_name = "ACTION")]
     verb: Option<MirrorVerb>,
 

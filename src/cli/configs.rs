@@ -93,35 +93,35 @@ struct ConfigOwnerArgs {
     #[arg(long, global = true, value_name = "ID", help_heading = OWNER)]
     broker: Option<i32>,
 
-    /// The cluster-wide defaults for all brokers.
+    /// Show or change the cluster-wide default settings for all brokers.
     #[arg(long, global = true, help_heading = OWNER)]
     cluster: bool,
 
-    /// A consumer, share or streams group.
+    /// Show or change the settings of this consumer group, share group or streams group.
     #[arg(long, global = true, help_heading = OWNER)]
     group: Option<String>,
 
-    /// A user's quotas. Specify the name without the User: prefix.
+    /// Show or change the quotas of this user. Specify the name without the User: prefix.
     #[arg(long, global = true, value_name = "NAME", help_heading = OWNER)]
     user: Option<String>,
 
-    /// A client ID's quotas. Combine with --user for the quotas of one user with this client ID.
+    /// Show or change the quotas of this client ID. Combine with --user to select one user with this client ID.
     #[arg(long, global = true, value_name = "ID", help_heading = OWNER)]
     client_id: Option<String>,
 
-    /// An IP address's quota.
+    /// Show or change the connection rate quota of this IP address.
     #[arg(long, global = true, value_name = "ADDRESS", help_heading = OWNER)]
     ip: Option<String>,
 
-    /// The default quotas for users.
+    /// Show or change the default quotas for users.
     #[arg(long, global = true, help_heading = OWNER)]
     default_user: bool,
 
-    /// The default quotas for client IDs.
+    /// Show or change the default quotas for client IDs.
     #[arg(long, global = true, help_heading = OWNER)]
     default_client_id: bool,
 
-    /// The default quota for IP addresses.
+    /// Show or change the default connection rate quota for IP addresses.
     #[arg(long, global = true, help_heading = OWNER)]
     default_ip: bool,
 

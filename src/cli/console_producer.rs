@@ -48,7 +48,7 @@ pub(super) struct ConsoleProducerArgs {
     #[arg(long)]
     sync: bool,
 
-    /// The compression codec; gzip if the flag has no value.
+    /// The compression codec. If the flag is given without a value, gzip is used.
     #[arg(long, value_name = "CODEC", value_parser = CODECS, num_args = 0..=1, default_missing_value = "gzip")]
     compression_codec: Option<String>,
 

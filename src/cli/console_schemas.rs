@@ -59,7 +59,9 @@ impl SchemaProperties<'_> {
         let has_keys = self.0.get("parse.key").is_some_and(|word| word.trim().eq_ignore_ascii_case("true"));
         let has_plain_keys = match self.0.remove("key.serializer") {
             Some(class) if class.trim() != STRING_SERIALIZER => {
-                return Err(format!("key.serializer={class} is not supported: use {STRING_SERIALIZER}, or key.schema"));
+                return Err(format!(
+                    "key.serializer={class} is not supported: use {STRING_SERIALIZER}, or set key.schema"
+                ));
             }
             class => class.is_some(),
         };
@@ -113,10 +115,12 @@ impl SchemaProperties<'_> {
     fn reject_unsupported(&mut self, part: &str) -> Result<(), String> {
         let key = format!("{part}.subject.name.strategy");
         if let Some(class) = self.0.remove(&key).filter(|class| !class.trim().ends_with(".TopicNameStrategy")) {
-            return Err(format!("{key}={class} is not supported: use `ottla produce --subject` for another subject"));
+            return Err(format!(
+                "{key}={class} is not supported: to use a different subject, run `ottla produce --subject`"
+            ));
         }
         match self.0.keys().find(|key| key.starts_with(&format!("{part}.rule.set"))) {
-            Some(key) => Err(format!("the property {key} is not supported: Ottla does not execute rules")),
+            Some(key) => Err(format!("the property {key} is not supported: Ottla does not execute schema rules")),
             None => Ok(()),
         }
     }

@@ -63,14 +63,14 @@ pub(super) struct DevArgs {
     #[arg(long, value_name = "DIR")]
     seed: Option<PathBuf>,
 
-    /// Also accept clients in containers, which know this machine by this name or IP address.
+    /// Also accept connections from containers. HOST is the name or IP address that they use to reach this machine.
     ///
     /// Adds a Kafka listener on port 29092 (one port per node) that advertises HOST, and makes the registry and the
     /// REST proxy reachable too. These ports have no authentication; use --bind to limit who can reach them.
     #[arg(long, value_name = "HOST", value_parser = advertised_host)]
     advertise: Option<String>,
 
-    /// The local address of the ports that --advertise opens, such as that of the container bridge [default: all
+    /// The local IP address to bind the --advertise ports to, such as the container bridge address [default: all
     /// interfaces]
     #[arg(long, value_name = "IP", requires = "advertise")]
     bind: Option<IpAddr>,
@@ -118,7 +118,7 @@ impl DevArgs {
         if self.bind.is_none() {
             warn(
                 "--advertise opens the broker, registry and REST proxy on all interfaces, without authentication; \
-                  use --bind to limit them to one",
+                  use --bind to listen on a single address",
             );
         }
         Some(ContainerAccess { advertised, bound: self.bind.unwrap_or(all) })
@@ -165,7 +165,9 @@ fn advertised_host(text: &str) -> Result<String, &'static str> {
     let bare = text.strip_prefix('[').and_then(|rest| rest.strip_suffix(']')).unwrap_or(text);
     let is_name = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-._".contains(&byte));
     match bare.parse::<IpAddr>() {
-        Ok(address) if address.is_unspecified() => Err("clients cannot connect to this address; use it with --bind"),
+        Ok(address) if address.is_unspecified() => {
+            Err("clients cannot connect to a wildcard address; to listen on it, use --bind")
+        }
         Err(_) if !is_name => Err("expected a host name or IP address without a port, such as host.docker.internal"),
         _ => Ok(bare.to_owned()),
     }

@@ -20,7 +20,7 @@ use ottla_client::KafkaClient;
 use ottla_tools::receipt::root_keys;
 
 const SAME_ROOT: &str = "the root key in use has not changed, so the old key is still needed: do not remove it. On \
-    every node, list the new key above the old one in the source that ottla.encryption.root.key names. If the keys \
+    every node, list the new key above the old one in the key source (ottla.encryption.root.key). If the keys \
     come from an environment variable, also restart the nodes and rerun with --restarted";
 const PRICE_OF_DELETED: &str =
     "The records of deleted topics that were encrypted will become unreadable in all backups.";
@@ -155,7 +155,7 @@ impl EncryptionArgs {
         let verdict = needed.iter().find(|it| !it.missing_on.is_empty()).map_or(Ok(ExitCode::SUCCESS), |it| {
             Err(format!(
                 "some nodes lack root key {}, which is needed to read tiered storage. On those nodes, list it below \
-                 the current key in the source that ottla.encryption.root.key names",
+                 the current key in the key source (ottla.encryption.root.key)",
                 it.tier.fingerprint
             ))
         });

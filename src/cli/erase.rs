@@ -84,7 +84,7 @@ pub(super) struct EraseArgs {
     #[arg(long, conflicts_with_all = ["order", "list"])]
     retire_keys: bool,
 
-    /// The ID of an existing job to wait for. Prints the job's receipt, a report of what was done
+    /// Wait for the existing job with this ID, and print its receipt (a report of what was done)
     #[arg(long, visible_alias = "job", value_name = "NUMBER")]
     order: Option<u32>,
 
@@ -137,7 +137,8 @@ impl EraseArgs {
             && self.key_schemas(client, &receipt.order.topic).await.is_ok_and(|versions| !versions.is_empty())
         {
             warning.push_str(
-                ". The count includes the form that each key schema gives a key, of which only one may match",
+                ". The count includes each key's serialized form for every key schema, and only one form of a key \
+                 is expected to match",
             );
         }
         self.shared.report(receipt)
@@ -192,14 +193,15 @@ impl EraseArgs {
         }
         if misfits > 0 {
             warn(&format!(
-                "no schema of subject {topic}-key fits {}. Such keys are matched only as plain text",
+                "cannot serialize {} with any schema of subject {topic}-key. Such keys are matched only as plain text",
                 counted(misfits, "key")
             ));
         }
         match json_keys.spellings(client, topic).await {
             Ok(spellings) => forms.extend(spellings),
             Err(why) => warn(&format!(
-                "cannot read topic {topic}, so this job will miss JSON keys with other spacing or member order: {why}"
+                "cannot read topic {topic}, so this job will miss JSON keys with different whitespace or field \
+                 order: {why}"
             )),
         }
         forms.sort_unstable();

@@ -24,7 +24,8 @@ const ABSENT: u8 = 3;
 ///
 /// Reads backwards from the end of the topic, and ignores records of open and aborted transactions. The partitions that
 /// the Java, librdkafka and Sarama partitioners choose for the key are searched first. If they have no value for the
-/// key, all other partitions are searched too. There is no index, so a missing key costs a read of the whole topic.
+/// key, all other partitions are searched too. There is no index, so searching for a key that does not exist reads the
+/// whole topic.
 ///
 /// Keys and values that have a schema are deserialized. If the subject TOPIC-key exists, write the key as JSON; a
 /// string needs no quotes.

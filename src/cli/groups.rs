@@ -216,7 +216,7 @@ impl GroupsArgs {
         let (count, cluster) = (counted(names.len(), "partition"), self.client.cluster_name());
         confirm(
             &format!(
-                "Group {group} in {cluster} has committed offsets for {count} of the given topics. Delete \
+                "Group {group} in {cluster} has committed offsets for {count} in the specified topics. Delete \
                  these offsets?"
             ),
             *yes,

@@ -40,8 +40,8 @@ pub(super) struct JobArgs {
     #[arg(long, value_name = "DURATION", value_parser = super::consume::span_or_zero, global = true)]
     timeout: Option<Duration>,
 
-    /// Write the job's receipt (a report of what was done) to this file as JSON. Without this flag, only `ottla erase`
-    /// writes a file, erasure-TOPIC-JOB.json
+    /// Write the job's receipt (a report of what was done) to this file as JSON. By default, `ottla erase` writes it to
+    /// erasure-TOPIC-JOB.json, and other commands write no file
     #[arg(long, value_name = "FILE", global = true)]
     receipt: Option<PathBuf>,
 

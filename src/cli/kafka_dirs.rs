@@ -39,7 +39,8 @@ pub(super) struct ImportArgs {
 /// Export the data directories of a stopped cluster to Apache Kafka's format.
 ///
 /// Topics, records, groups, transactions, settings, quotas, ACLs and SCRAM users are preserved, including IDs and
-/// offsets. The result is a single-node Kafka cluster that needs no formatting. Ottla's directories are not modified.
+/// offsets. The result is a single-node Kafka cluster; you do not need to run `kafka-storage.sh format`. Ottla's
+/// directories are not modified.
 ///
 /// Specify the configuration that Kafka will start with (--config). The output is written to --data-dir, or else to
 /// log.dirs, which must be empty. If the export is interrupted, run it again: Kafka does not start on an incomplete

@@ -28,8 +28,8 @@ use ottla_tools::migrate::{MovedTopics, WholeNamePattern, check};
 /// Check a Kafka cluster before a migration, and compare two clusters afterwards.
 ///
 /// Both subcommands are read-only, and work with Ottla and with Kafka 2.8 or later. Specify a cluster as HOST:PORT,...,
-/// a profile name, or the path of a client properties file that sets bootstrap.servers. Any topics.*, groups.* or
-/// acls.* mirror settings in the source's file also apply here.
+/// a profile name, or the path of a client properties file that sets bootstrap.servers. If the source cluster's
+/// properties file contains mirror settings (topics.*, groups.* or acls.*), these commands apply them too.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -132,8 +132,8 @@ struct CompareArgs {
     #[arg(long, conflicts_with = "after_stop")]
     while_mirroring: bool,
 
-    /// Compare after the cutover. Newer records, newer offset commits and deleted old records on the target are not
-    /// reported as differences
+    /// Compare after the cutover. Changes made on the target since then (new records, new offset commits and deletion
+    /// of old records) are not reported as differences
     #[arg(long)]
     after_stop: bool,
 
@@ -176,7 +176,7 @@ impl MigrateArgs {
             MigrateAction::Check { source: from, target: to, profile, rate } => {
                 let has_target = to.is_some() || profile.is_some();
                 if !has_target && profiles::file_of(None) != Ok(None) {
-                    warn("no target cluster is checked; to check the cluster of OTTLA_PROFILE, specify --profile");
+                    warn("no target cluster is checked, because OTTLA_PROFILE is ignored here; use --profile");
                 }
                 let (source, scope, uses_iam) = source(from).await?;
                 let target = if has_target { Some(self.target(env, to.as_deref(), profile).await?) } else { None };

@@ -59,7 +59,8 @@ impl MirrorInvocation<'_> {
         if !missing.is_empty() {
             let (count, of, lines) = (missing.len(), counted(topics.len(), "topic"), missing.join(".\n  "));
             return Err(format!(
-                "On this cluster, {count} of {of} did not appear.\n  {lines}.\nThe mirror keeps retrying."
+                "Mirroring has not started for some topics: on this cluster, {count} of {of} did not \
+                 appear.\n  {lines}.\nThe mirror keeps retrying."
             ));
         }
         self.choice.check(topics.iter().map(String::as_str), "the source").map_err(|why| {
@@ -94,7 +95,7 @@ impl MirrorInvocation<'_> {
                 let count = counted(topics.len(), "topic");
                 self.done(
                     format!(
-                        "The data loss is accepted, and mirroring of {count} will resume. Use --describe to check \
+                        "Mirroring of {count} will resume despite the data loss. Use --describe to check \
                          progress"
                     ),
                     topics,
@@ -207,7 +208,7 @@ impl MirrorInvocation<'_> {
             0 => {}
             _ if topics.is_empty() => return Err(IS_FINAL.into()),
             stopped => self.say(format!(
-                "This command skipped {} that already completed the cutover. A cutover cannot be undone",
+                "Skipped {} whose cutover is already complete. A cutover cannot be undone",
                 counted(stopped, "topic")
             )),
         }

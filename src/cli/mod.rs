@@ -122,7 +122,8 @@ struct Cli {
     #[arg(long = "override", short = 'o', value_name = "KEY=VALUE", global = true)]
     overrides: Vec<String>,
 
-    /// The data directory; short for --override log.dirs=DIR. For `ottla dev`, the directory that keeps its data.
+    /// The data directory; short for --override log.dirs=DIR. With `ottla dev`, data in this directory is kept between
+    /// runs.
     #[arg(long, value_name = "DIR", global = true)]
     data_dir: Option<PathBuf>,
 

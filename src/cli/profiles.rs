@@ -22,7 +22,9 @@ fn find(name: &str) -> Result<PathBuf, String> {
     }
     let home = || Some(PathBuf::from(variable("HOME")?).join(".config"));
     let base = variable("XDG_CONFIG_HOME").map(PathBuf::from).or_else(home);
-    let folder = base.ok_or("HOME is not set; specify a file path instead")?.join("ottla/profiles");
+    let folder = base
+        .ok_or("cannot locate the profile because HOME is not set; specify its file path instead")?
+        .join("ottla/profiles");
     let file = folder.join(format!("{}{ENDING}", name.strip_suffix(ENDING).unwrap_or(name)));
     // A file that cannot be looked at has a better error when it is read.
     if file.try_exists().unwrap_or(true) {

@@ -20,9 +20,9 @@ use ottla_offline::{RecoverRequest, Rescue, RescueKind};
 /// (--config). If several controllers still have their disks, choose the one with the highest metadata end offset,
 /// which --dry-run shows.
 ///
-/// The command shows what will be kept and what may be lost, and asks for confirmation. Epochs and producer IDs resume
-/// far above their previous values. The other voters are rejected until you run `ottla recover --rejoin` on them or
-/// start them with a new disk.
+/// The command shows what will be kept and what may be lost, and asks for confirmation. Epochs and producer IDs are
+/// advanced far beyond their previous values, so that none is reused. The other voters are rejected until you run
+/// `ottla recover --rejoin` on them or start them with a new disk.
 ///
 /// Exit codes: 0 success, 1 failed or not confirmed, 2 invalid command line or configuration.
 #[derive(Args)]

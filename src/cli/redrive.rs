@@ -49,8 +49,9 @@ pub(super) struct Redrive {
 
     /// Send back only records that came from this topic; can be repeated.
     ///
-    /// Naming a topic also marks it as trusted, which skips an ACL check against forged headers. That check requires
-    /// every writer of the dead-letter topic to be authorized for the original topic too.
+    /// To guard against forged headers, the command normally checks that every principal that can write to the
+    /// dead-letter topic is also authorized for the original topic. This ACL check is skipped for topics given with
+    /// --from.
     #[arg(long, value_name = "TOPIC")]
     from: Vec<String>,
 

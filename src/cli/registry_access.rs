@@ -109,7 +109,7 @@ impl RecordRegistryArgs {
             Some(url) => Some(registry_by(client.env(), url, properties)?),
             None => discover(client, properties).await?,
         };
-        let unknown = || format!("no schema registry is known; use --registry-url, or set {URL_KEY} in the profile");
+        let unknown = || format!("no schema registry was found; use --registry-url, or set {URL_KEY} in the profile");
         Ok(SchemaLoader(registry.map(Arc::new).ok_or_else(unknown)))
     }
 }
@@ -270,7 +270,7 @@ impl RegistryAccessArgs {
         let why = match self.client.connect(env).await {
             Ok(client) => match discover(&client, properties).await? {
                 Some(registry) => return Ok(Some(registry)),
-                None => "it has none, or you lack DescribeConfigs on the cluster".to_owned(),
+                None => "the cluster has no registry, or you lack DescribeConfigs on the cluster".to_owned(),
             },
             Err(why) => why.lines().next().unwrap_or_default().to_owned(),
         };

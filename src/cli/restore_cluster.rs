@@ -24,7 +24,7 @@ use ottla_offline::{
 ///
 /// Run this on every new broker and controller, with the configuration that the node will start with, including
 /// ottla.tier.url and the root key if one was used. The first run asks for confirmation and takes over the bucket from
-/// the lost cluster. Later runs join that restore, even after some nodes have started.
+/// the lost cluster. Runs on the other nodes join the same restore, even after some nodes have started.
 ///
 /// Topics, settings, users, ACLs and groups are restored as of the newest restore point. Tiered and compacted topics
 /// get the records that are in the bucket, and other topics start empty. The command reports what was restored and what
@@ -51,8 +51,8 @@ pub(super) struct RestoreClusterArgs {
     #[arg(long, value_name = "NUMBER")]
     generation: Option<i64>,
 
-    /// Restore this topic empty, and delete all its data from the bucket after the cluster starts; can be repeated. Use
-    /// this flag if, for example, some of the topic's data is missing from the bucket.
+    /// Restore this topic without its records, and delete all its data from the bucket after the cluster starts; can be
+    /// repeated. Use this flag if, for example, some of the topic's data is missing from the bucket.
     #[arg(long, value_name = "NAME")]
     skip_topic: Vec<String>,
 

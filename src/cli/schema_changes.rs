@@ -42,7 +42,7 @@ pub(super) struct DeleteSchemaArgs {
 /// Show or set the compatibility level of a subject, or the registry's default level.
 #[derive(Args)]
 pub(super) struct CompatibilityArgs {
-    /// The subject [default: the registry's default level]
+    /// The subject. If omitted, the command shows or sets the registry's default level.
     #[arg(value_parser = NonEmptyStringValueParser::new())]
     subject: Option<String>,
 

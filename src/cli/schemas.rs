@@ -90,8 +90,8 @@ enum SchemasAction {
     ///
     /// If the subject already has this schema, nothing is changed and the existing ID is printed.
     ///
-    /// The files that a .proto file imports are searched in its directory and that directory's parents. Each is
-    /// registered first, with its import path as the subject, unless --reference names it.
+    /// Protobuf imports are resolved against the directory of the .proto file and its parent directories. Each imported
+    /// file is registered first, with its import path as the subject, unless you specify it with --reference.
     #[command(visible_aliases = ["create", "add"])]
     Register(DraftArgs),
     /// Check whether a schema is compatible with a subject, without registering it.

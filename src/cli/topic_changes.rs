@@ -61,7 +61,7 @@ pub(super) struct AlterTopicsArgs {
     #[arg(long = "config", short = 'c', value_name = "KEY=VALUE", value_parser = key_and_value, group = "change")]
     settings: Vec<(String, String)>,
 
-    /// Restore the inherited value of a setting; can be repeated.
+    /// Remove a topic-level override, so that the broker's default applies; can be repeated.
     #[arg(long, value_name = "KEY", group = "change")]
     delete_config: Vec<String>,
 }
@@ -219,7 +219,7 @@ impl TopicChange<'_> {
             print_table(&["TOPIC", "PARTITION", "START", "NEW START"], rows);
         }
         let sentence = if ranges.is_empty() {
-            format!("No records are before {}, so nothing was deleted.", args.before)
+            format!("There are no records before {}, so nothing was deleted.", args.before)
         } else if args.dry_run {
             "This was a dry run: nothing was deleted.".to_owned()
         } else {

@@ -88,7 +88,7 @@ async fn list(client: &KafkaClient, with_internal: bool, json: bool) -> Result<(
         print_json(&topics.collect::<Vec<_>>());
     } else if topics.is_empty() {
         print_error(
-            "No topics found. With ACLs, you see only the topics that you may describe. To create one: \
+            "No topics found. Only topics that you are authorized to describe are listed. To create a topic: \
              ottla topics create NAME",
         );
     } else {
@@ -145,7 +145,7 @@ async fn listed_offsets(client: &KafkaClient, topic: &TopicDescription) -> BTree
 /// Facts that the output can do without.
 fn optional<T>(facts: Result<T, ClientError>) -> Option<T> {
     if let Some(error) = facts.as_ref().err().filter(|error| !error.lacks_facts()) {
-        print_error(&format!("ottla: warning: cannot get sizes: {error}"));
+        print_error(&format!("ottla: warning: cannot get topic sizes: {error}"));
     }
     facts.ok()
 }

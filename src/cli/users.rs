@@ -19,7 +19,7 @@ use ottla_tools::access::{AclRecord, UserOverview, UserRights, delete_user, list
 /// Manage SCRAM users and passwords, and show any user's permissions.
 ///
 /// Passwords apply to listeners that use SCRAM-SHA-256 or SCRAM-SHA-512. Users who authenticate with PLAIN,
-/// certificates or tokens are listed once they have a role or an ACL. Listing requires Describe on the cluster, and
+/// certificates or tokens are listed only if they have a role or an ACL. Listing requires Describe on the cluster, and
 /// changes require Alter.
 #[derive(Args)]
 #[command(after_help = "\

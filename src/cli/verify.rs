@@ -27,7 +27,7 @@ pub(super) struct Verify {
     #[arg(required_unless_present = "receipt", value_name = "DATA_DIR")]
     directories: Vec<PathBuf>,
 
-    /// Verify the erasure in this receipt from `ottla erase`, instead of checking for corruption.
+    /// Verify an erasure instead of checking for corruption. FILE is the receipt written by `ottla erase`.
     ///
     /// Searches the directories for the erased records, including deleted data that is still on disk. If --config sets
     /// up tiered storage, every object in the bucket is searched too. The search also covers other topics that had the

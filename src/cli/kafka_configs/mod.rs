@@ -176,7 +176,7 @@ impl KafkaConfigsArgs {
         };
         let is_legal = |c: char| c.is_ascii_alphanumeric() || "$._-".contains(c);
         if let Some(key) = added.keys().find(|key| !key.chars().all(is_legal)) {
-            return Err(format!("the key {key} contains an invalid character"));
+            return Err(format!("the key {key} contains an invalid character: expected letters, digits, $, ., _ or -"));
         }
         let deleted = self.delete_config.iter().map(|key| ConfigChange { name: key.trim().to_owned(), value: None });
         let added = added.into_iter().map(|(name, value)| ConfigChange { name, value: Some(value) });
@@ -245,7 +245,7 @@ impl Args for ConfigEntityNames {
         let flag = |name: &'static str| Arg::new(name).long(name).action(ArgAction::Append);
         let default = flag("entity-default").num_args(0).default_missing_value("");
         command.arg(flag("entity-name").value_name("NAME").help("The entity name")).arg(
-            default.help("Select the defaults for all brokers, users, clients or IP addresses. Replaces --entity-name"),
+            default.help("Select the defaults for all brokers, users, clients or IPs, instead of one --entity-name"),
         )
     }
 
