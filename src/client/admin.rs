@@ -208,7 +208,9 @@ impl KafkaClient {
             let Some(next) = page.next_cursor else { return Ok(found) };
             let next = Cursor::default().with_topic_name(next.topic_name).with_partition_index(next.partition_index);
             if request.cursor.as_ref() == Some(&next) {
-                return Err(ClientError::Invalid("the broker returned the same page of partitions twice".into()));
+                return Err(ClientError::Invalid(
+                    "cannot describe topics: the broker returned the same page of partitions twice".into(),
+                ));
             }
             request.cursor = Some(next);
         }

@@ -107,7 +107,7 @@ impl MetadataCache {
         if known().is_none() {
             self.refresh(&[], timeout).await?;
         }
-        let why = || format!("broker {id} is not a live broker");
+        let why = || format!("broker {id} is unavailable: it is not listed in the cluster metadata");
         known().ok_or_else(|| ClientError::Unavailable { code: ErrorCode::BrokerNotAvailable, why: why() })
     }
 

@@ -232,7 +232,7 @@ impl TopicReader {
                     }
                 }
                 Ok(PartitionReply::Nearest(offset)) => {
-                    let why = format!("{name} no longer has offset {from}");
+                    let why = format!("offset {from} is out of range for partition {name}");
                     if offset < from && place.range.end.is_some() {
                         return Err(ClientError::Unavailable { code: ErrorCode::OffsetOutOfRange, why });
                     } else if from > 0 && offset != from {

@@ -115,7 +115,8 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
     };
     if let Some(TakenTopic { name, .. }) = deleted.iter().find(|it| is_chosen(it)) {
         return Err(invalid(format!(
-            "the source deleted {name} after the failover. Delete the topic here too, or skip it with --exclude"
+            "cannot fail back: the source deleted {name} after the failover. Delete the topic in this cluster too, or \
+             skip it with --exclude"
         )));
     }
     topics.retain(is_chosen);

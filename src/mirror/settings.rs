@@ -81,8 +81,8 @@ impl MirrorSettings {
             let missing = || {
                 io::Error::new(
                     io::ErrorKind::NotFound,
-                    "this file's content was not sent with the mirror settings. Set them with `ottla cluster-mirrors`, \
-                     which uploads the files that they refer to",
+                    "this file's content was not sent with the mirror settings. Apply the settings with `ottla \
+                     cluster-mirrors`, which also uploads the referenced files",
                 )
             };
             source.files.get(path).cloned().ok_or_else(missing)

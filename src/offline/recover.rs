@@ -108,8 +108,8 @@ impl Rescue {
         let mut lines = vec![self.state()];
         if self.request.kind == RescueKind::Rejoin {
             lines.push(format!(
-                "Node {node} will keep its old metadata in metadata-before-TIMESTAMP and fetch a new copy from the \
-                 other controllers."
+                "Node {node} will move its old metadata to a directory named metadata-before-TIMESTAMP and fetch a new \
+                 copy from the other controllers."
             ));
             lines.push(
                 "This node keeps its partitions. Topics unknown to the other controllers are not served, but remain on \
@@ -140,7 +140,7 @@ impl Rescue {
         ));
         lines.push("May be lost:".into());
         lines.push(
-            "  any records and metadata changes that any broker wrote after this node's last metadata update".into(),
+            "  any records and metadata changes written to the cluster after this node's last metadata update".into(),
         );
         if !behind.is_empty() {
             let fate = match is_alone {
@@ -217,7 +217,7 @@ impl Rescue {
         let in_sync = self.recovery.partitions(&self.stored.image, SurvivingCopy::InSync).into_iter().collect();
         for directory in self.directories.iter().filter(|directory| directory.path.join("records").is_dir()) {
             progress(&format!(
-                "marking the records of in-sync replicas as committed in directory {}",
+                "advancing the high watermark to the log end offset for the in-sync replicas in {}",
                 directory.path.display()
             ));
             commit_all(&self.env, directory, &in_sync).map_err(|why| format!("{why}. Run the command again"))?;

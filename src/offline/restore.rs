@@ -23,7 +23,8 @@ pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
         let wanted: Vec<String> = manifest.directories.iter().map(|path| path.display().to_string()).collect();
         let (held, given) = (wanted.len(), targets.len());
         return Err(format!(
-            "the backup contains {held} data directories ({}), but you specified {given}",
+            "the backup contains {held} data directories ({}), but you specified {given}. Specify one target directory \
+             for each directory in the backup",
             wanted.join(", ")
         ));
     }

@@ -103,8 +103,8 @@ pub fn verify_with_keys(
 
 /// Checks the files of an encrypted directory's metadata, and says what cannot be checked.
 fn check_without_keys(path: &Path, findings: &mut Vec<Finding>) -> Result<(), String> {
-    let what = "only checksums are verified, because the directory is encrypted and is being checked without keys to \
-        decrypt it";
+    let what = "only checksums are verified, because the directory is encrypted and its contents cannot be read \
+        without keys";
     findings.push(Finding::note(path, None, what));
     let folder = path.join("metadata");
     let check = |store: FrozenStore| store.check_files(findings).and_then(|()| store.rows().map(drop));

@@ -19,10 +19,10 @@ const OTHER_KEYS: &str = "records that hold the same data under a different reco
 const READABLE_BACKUPS: &str =
     "older backups, disk snapshots, older object versions and freed disk blocks may still contain the erased records";
 const OLD_RINGS: &str = "copies of the key rings and tiered storage keys made before this job can still decrypt \
-     backups. To make them unusable, rotate the root key and destroy the previous one";
+     backups. To make these copies unusable, rotate the root key and destroy the previous one";
 const PLAIN_BACKUPS: &str = "backups, snapshots and freed disk blocks from before the topic was encrypted";
 const OLD_ROOT: &str = "the old root key is still configured on the nodes. Before you remove it, check that every \
-     controller-only node is listed above as completed, and that you need no backup that uses the old key";
+     controller-only node is listed above as completed, and that you no longer need any backup that uses the old key";
 const OTHER_ROOTS: &str = "not all nodes use the new root key, so do not remove the old key yet. Make the new key the \
      first root key on every node, and restart nodes that read it from an environment variable. Then repeat the \
      rotation";
@@ -66,7 +66,8 @@ impl Receipt {
             )
         };
         let mut not_reached: Vec<String> = awaited.chain(job.departed.iter().map(departed)).collect();
-        not_reached.extend(job.awaits_tier.then(|| "the work on tiered storage has not finished".to_owned()));
+        not_reached
+            .extend(job.awaits_tier.then(|| "the job's processing of tiered storage has not finished".to_owned()));
         if job.action == JobAction::RotateRoot && root_keys(&job).len() > 1 {
             not_reached.push(OTHER_ROOTS.to_owned());
         }

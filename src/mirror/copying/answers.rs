@@ -285,7 +285,7 @@ impl<'a> AnswerRound<'a> {
                 MirrorCure::CopyAnew,
                 "delete this cluster's copy of the topic and copy it again, because tiered data cannot be truncated",
             ),
-            false => (MirrorCure::AcceptLoss, "delete them from this cluster too"),
+            false => (MirrorCure::AcceptLoss, "delete those records from this cluster too"),
         };
         let why = format!(
             "The source lost offsets {first} to {}, possibly in an unclean leader election. This cluster still has \

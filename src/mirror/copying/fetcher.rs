@@ -160,7 +160,7 @@ impl SourceFetcher<'_> {
         names
             .iter()
             .find(|name| is_other(name))
-            .map_or(Ok(()), |name| Err(format!("{name} has a different topic ID at the source now")))
+            .map_or(Ok(()), |name| Err(format!("the topic ID of {name} has changed at the source")))
     }
 
     /// Returns the bytes of records in the response.

@@ -149,7 +149,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     wanted.retain(|acl| {
         let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
         let fate = if is_older {
-            "copied: it existed before the mirror, so it was not added for the cutover"
+            "copied, because it existed before the mirror was created and so cannot be a temporary ACL for the cutover"
         } else {
             "not copied, because the mirror assumes that you added this ACL to stop producers for the cutover"
         };

@@ -111,10 +111,10 @@ fn reaches_new_records(job: &JobDetails, epochs: &BTreeMap<PartitionName, Diverg
 
 fn overlap(JobDetails { id, topic, .. }: &JobDetails, effect: &str) -> String {
     format!(
-        "cannot fail back {topic}: the leader epochs, by which erasure jobs select records, were used by both clusters \
-         for different records. Erasure job {id} {effect}. Run the erasure on both clusters, then run --stop --force \
-         --topics {topic}. Save any records you need with `ottla consume`. Then delete the topic in this cluster and \
-         run --start"
+        "cannot fail back {topic}: the leader epochs of the two clusters overlap but cover different records, and \
+         erasure jobs select records by leader epoch. Erasure job {id} {effect}. Run the erasure on both clusters, \
+         then run --stop --force --topics {topic}. Save any records you need with `ottla consume`. Then delete the \
+         topic in this cluster and run --start"
     )
 }
 
@@ -174,7 +174,7 @@ fn local_job(link: &MirrorLink, job: &JobDetails, id_of: fn(&MirroredTopic) -> u
         format!(
             "cannot apply the source's erasure job {} to this cluster. The source withholds the keys to erase unless \
              the mirror's principal has the ClusterAction permission there. To skip the erasure instead, use --alter \
-             to set erasures.exclude",
+             to add the topic to erasures.exclude",
             job.id
         )
     })?;

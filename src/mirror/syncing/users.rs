@@ -43,8 +43,8 @@ impl UserCopier {
                 if link.source.describe_users(None).await.is_ok_and(|users| !users.is_empty()) {
                     notices.leave_out(
                         None,
-                        "SCRAM credentials are not copied. To read them, the mirror's principal needs an authorizer on \
-                         the source that grants it ClusterAction",
+                        "SCRAM credentials are not copied. To copy them, the source must have an authorizer, and the \
+                         mirror's principal must have the ClusterAction permission there",
                     );
                 }
                 Ok(())

@@ -134,7 +134,7 @@ impl<'a> ClusterRestore<'a> {
         {
             self = ClusterRestore::examine(self.env, self.transfer, self.choices).await?;
             if self.unstored.is_some() {
-                return Err("another node started a separate restore at the same time".into());
+                return Err("cannot start the restore: another node started a separate restore at the same time".into());
             }
         }
         self.plan.claim(&self.packs).await?;
@@ -242,7 +242,7 @@ fn joined(
     let doubt = match choices.generation {
         Some(asked) if asked != generation => Some(format!("--generation is {asked}")),
         _ if !choices.skipped.is_subset(&open.plan.skipped) => {
-            Some("the restore in progress was started without one of your --skip-topic options".to_owned())
+            Some("--skip-topic names a topic that the restore in progress does not skip".to_owned())
         }
         Some(_) if has_brokers => None,
         _ => open.doubt(node, &choices.brokers, now_ms),
@@ -284,8 +284,8 @@ fn new_plan(
     let named = config.voters().into_iter().chain(config.initial_controllers()).map(|(id, ..)| BrokerId(id));
     let controllers: Vec<BrokerId> = config.has_role("controller").then_some(node).into_iter().chain(named).collect();
     let voter = *controllers.first().ok_or(
-        "this node's configuration does not specify a controller's node ID. Restore a controller first, so that this \
-         node can read the ID from the bucket",
+        "cannot determine a controller's node ID from this node's configuration. Restore a controller first, so that \
+         this node can read the ID from the bucket",
     )?;
     let nodes = brokers.iter().copied().chain(controllers).collect();
     if let Some(name) = choices.skipped.iter().find(|name| image.topics.by_name(name).is_none()) {

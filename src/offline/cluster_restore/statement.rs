@@ -118,7 +118,7 @@ impl fmt::Display for RestoreStatement {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let RestoreStatement { cluster_id, generation, topics, .. } = self;
         let brokers = self.brokers.iter().map(ToString::to_string).collect::<Vec<_>>().join(", ");
-        writeln!(f, "Restore number {generation} places cluster {} on brokers {brokers}.", printable(cluster_id))?;
+        writeln!(f, "Restore number {generation}: cluster {}, target brokers {brokers}.", printable(cluster_id))?;
         writeln!(f, "Restored as of {}:", timestamp_text(self.restore_point_ms))?;
         let (acls, users) = (counted(self.acls, "ACL"), counted(self.scram_credentials, "SCRAM credential"));
         let (count, jobs) = (counted(topics.len(), "topic"), counted(self.orders, "job"));

@@ -35,9 +35,9 @@ pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) 
     let absent: Vec<_> = newest.voters.iter().filter(|id| copies.iter().all(|copy| copy.node != **id)).collect();
     if 2 * absent.len() > newest.voters.len() {
         notes.push(format!(
-            "the imported metadata may be out of date, because no log directory was specified for a majority of the \
-             controllers (missing node IDs: {}). The metadata comes from controller {}, and lacks any topics, settings \
-             and records added after it stopped",
+            "the imported metadata may be out of date, because you did not specify the log directories of a majority \
+             of the controllers (missing node IDs: {}). The metadata comes from controller {}, and lacks any topics, \
+             settings and records added after that controller stopped",
             listed(&absent),
             newest.node
         ));

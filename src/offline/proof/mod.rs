@@ -122,8 +122,8 @@ impl ErasureClaim {
         match unnamed.first().filter(|_| proof.findings.is_empty()) {
             None => Ok(proof),
             Some(id) => Err(format!(
-                "NOT PROVED: topic ID {id} contains records whose keys match the erasure. Its name is unknown, so it \
-                 may be an earlier, deleted topic named {}. {remedy}",
+                "NOT PROVED: topic ID {id} contains records whose keys match the erased keys. Its name is unknown, so \
+                 it may be a deleted topic that was also named {}. {remedy}",
                 printable(&self.topic_name)
             )),
         }

@@ -63,13 +63,13 @@ impl ClusterAccess {
         let is_group = |principal: &String| principal.split_once(':').is_some_and(|(kind, _)| kind == GROUP);
         let has_groups = self.roles.values().flat_map(|role| &role.members).any(is_group);
         let dormant = format!(
-            "Roles do not apply to {} stored by an earlier version of Ottla. Review each role's permissions, then \
-             assign the role to its members again",
+            "The cluster ignores {} stored by an earlier version of Ottla. Review each role's permissions, then assign \
+             the role to its members again",
             counted(facts.dormant_count, "membership")
         );
         let unread = format!(
             "Roles assigned to identity provider groups have no effect yet: clients have no groups until \
-             {GROUPS_CLAIM} names the token claim that lists them"
+             {GROUPS_CLAIM} is set to the token claim that lists a client's groups"
         );
         let warnings = [(facts.dormant_count > 0, dormant), (has_groups && !facts.reads_groups, unread)];
         warnings.into_iter().filter(|(applies, _)| *applies).map(|(_, sentence)| sentence).collect()

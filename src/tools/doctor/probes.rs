@@ -51,7 +51,11 @@ pub(super) struct Probes<'a> {
 
 fn expect(code: i16, expected: ErrorCode) -> Result<(), String> {
     let (name, wanted) = (ErrorCode::from_code(code), expected.code());
-    if code == wanted { Ok(()) } else { Err(format!("error {code} ({name}), but Kafka returns {wanted}")) }
+    if code == wanted {
+        Ok(())
+    } else {
+        Err(format!("the broker returned error code {code} ({name}), but Kafka returns error code {wanted}"))
+    }
 }
 
 impl Probes<'_> {

@@ -64,7 +64,7 @@ impl fmt::Display for GroupChangeError {
             Self::NoSuchGroup => write!(f, "The group does not exist"),
             Self::HasMembers { members, .. } => write!(
                 f,
-                "The group has {}. Stop its consumers: the group must be inactive. Try again when its state is Empty",
+                "The group has {}. Stop its consumers, then try again when the group's state is Empty",
                 counted(*members, "member")
             ),
             Self::NoOffsets => write!(f, "The group does not exist or has no committed offsets. Specify a topic"),

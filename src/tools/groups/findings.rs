@@ -78,7 +78,7 @@ impl GroupReport {
             None if has_offsets => finding(Troubled, "Lag is unknown because a partition leader is not responding", ""),
             None => finding(Neutral, &format!("The group has {has}. It has no committed offsets"), ""),
             Some(0) if *members == 0 && lag.offsets.is_none() => {
-                let advice = "The group has no lag in the other partitions.";
+                let advice = "The group has no lag in the partitions that have committed offsets.";
                 finding(
                     Neutral,
                     "The group has no members. Its lag is unknown for partitions without a committed offset",
@@ -99,8 +99,8 @@ impl GroupReport {
                 (_, unknown) => {
                     let others = if is_level { "has no lag".into() } else { format!("is {}", behind(lag)) };
                     let advice = format!(
-                        "The group {others} in the partitions that have committed offsets. If a partition has none, \
-                         its consumer may be failing on the first record."
+                        "The group {others} in the partitions that have committed offsets. If a partition has no \
+                         committed offset, its consumer may be failing on the first record."
                     );
                     let sentence =
                         format!("Lag is unknown for {} without a committed offset", counted(unknown, "partition"));

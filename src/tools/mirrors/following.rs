@@ -59,7 +59,7 @@ impl MirrorStop<'_> {
             match (having(&[MirrorState::Mirroring, MirrorState::Paused]), having(&[MirrorState::Stopping])) {
                 (Some(topic), _) if env.now() >= known_from => {
                     return Err(format!(
-                        "The cutover was cancelled by another command: {} is {}",
+                        "The cutover was cancelled by another command: the state of topic {} is now {}",
                         topic.name,
                         topic.state.word()
                     ));

@@ -254,7 +254,7 @@ impl RedriveRun<'_> {
         }
         let is_full = || {
             format!(
-                "{}-{partition}: cannot save progress at offset {}: too many records were skipped to list them in the \
+                "{}-{partition}: cannot save progress at offset {}: the list of skipped records is too long for the \
                  offset metadata of consumer group {}. Redrive the skipped records, or track progress in another group \
                  with --memory GROUP",
                 plan.topic, offsets.start, plan.memory

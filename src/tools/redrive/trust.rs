@@ -59,7 +59,7 @@ impl TrustedOrigins {
         let earlier = self.suspect_before.get(&partition).map_or(0, |[earlier, _]| *earlier);
         let is_suspect = offset < earlier && !plan.filter.origins.iter().any(|named| named == topic);
         let why = "these records may have been written by a user without access to the original topic (an earlier \
-             redrive found such a user)";
+             redrive found that such a user could write to the dead-letter topic)";
         Ok(objection.or(is_suspect.then(|| forgery(plan, why, topic, usage))))
     }
 
@@ -76,7 +76,8 @@ impl TrustedOrigins {
         let is = |key: &str, value: &str| settings.get(key).is_some_and(|it| it == value);
         if INTERNAL_PREFIXES.iter().any(|prefix| topic.starts_with(prefix)) || is("ottla.registry.topic", topic) {
             let why = format!(
-                "the dead-letter headers name {topic} as the original topic, but redrive does not use internal topics"
+                "the dead-letter headers name {topic} as the original topic, but it is an internal topic, which \
+                 redrive cannot read from or write to"
             );
             return Ok(Some(OriginObjection { why, allows_copies: false, is_of_a_writer: false }));
         } else if plan.filter.origins.iter().any(|named| named == topic) {

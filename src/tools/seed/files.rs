@@ -55,8 +55,10 @@ impl Seed {
         }
         for SeedSchema { file, subject, .. } in seed.schemas.iter().filter(|it| seed.topics.contains_key(&it.subject)) {
             let file = file.display();
-            seed.warnings
-                .push(format!("{file}: topic {subject} does not use this schema; its subject is {subject}-value"));
+            seed.warnings.push(format!(
+                "{file}: topic {subject} does not use this schema, because the file defines subject {subject} and the \
+                 topic's values use subject {subject}-value"
+            ));
         }
         if seed.schemas.is_empty() && seed.topics.is_empty() {
             return Err(format!("{} has no seed files: expected {FILE_NAMES}", directory.display()));
@@ -105,7 +107,8 @@ impl Seed {
                  line, or {stem}.schema.json for a JSON Schema"
             ))),
             _ => {
-                self.warnings.push(in_file(format!("ignored, because a seed file is named {FILE_NAMES}")));
+                self.warnings
+                    .push(in_file(format!("ignored, because this is not a seed file name: expected {FILE_NAMES}")));
                 Ok(())
             }
         }

@@ -70,7 +70,9 @@ impl SeedTarget<'_> {
         };
         if !name.is_empty() && self.client.topic(&name).await?.is_some() {
             if seed.topics.contains_key(&name) {
-                (self.report)(&format!("Topic {name} was not loaded completely, and is loaded again."));
+                (self.report)(&format!(
+                    "Topic {name} was only partially seeded by an earlier run. Deleting it and seeding it again."
+                ));
                 self.client.delete_topics(std::slice::from_ref(&name)).await?;
                 self.until_listed(&name, false).await?;
             } else {

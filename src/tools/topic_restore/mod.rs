@@ -219,7 +219,9 @@ impl<'a> TopicRestore<'a> {
             let fetched = self.live.fetch(partition, from).await?;
             // The log may end after its high watermark for a while.
             if fetched.is_empty() && !backoff.wait().await {
-                return Err(format!("{name}-{partition} does not end at the expected offset {from}. {ADVICE}"));
+                return Err(format!(
+                    "cannot restore {name}-{partition}: its log end offset is not the expected offset {from}. {ADVICE}"
+                ));
             }
             for (theirs, _) in fetched {
                 if batches.pop_front().is_some_and(|ours| !is_same(&theirs, &ours.header)) {

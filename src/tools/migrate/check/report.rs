@@ -102,7 +102,7 @@ impl MoveReport {
                 "the size is unknown"
             };
             return if self.bytes == Some(0) {
-                "no time is needed for copying, because the topics are empty".into()
+                "none (the topics are empty, so there is nothing to copy)".into()
             } else {
                 format!("unknown: {why}")
             };
@@ -133,7 +133,7 @@ impl fmt::Display for MoveReport {
         self.findings.iter().try_for_each(|finding| writeln!(f, "{finding}"))?;
         let tasks = counted(self.count(FindingLevel::Task), "task");
         match self.count(FindingLevel::Blocker) {
-            0 => write!(f, "The checks found no blockers; {tasks} to complete before cutover."),
+            0 => write!(f, "The checks found no blockers. You have {tasks} to complete before cutover."),
             blockers => write!(
                 f,
                 "The migration is blocked. Resolve the {} and {tasks} listed above.",

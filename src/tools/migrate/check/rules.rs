@@ -109,7 +109,7 @@ rules! {
         "Some consumers appear to use sarama, judging by their client ID. Older sarama releases use API versions that \
          Kafka 4 and Ottla have dropped",
         "Set ottla.old.request.versions.enable=true on the target. Old releases of the Go client sarama need this \
-        setting. For example, 1.38 cannot commit offsets without it, even if you change Config.Version.";
+        setting. For example, sarama 1.38 cannot commit offsets without it, even if you change Config.Version.";
 
     OLD_VERSIONS Note "old-request-versions"
         "Old clients may fail after the migration: the source accepts old API versions that Kafka 4 and Ottla reject. \
@@ -139,11 +139,11 @@ rules! {
          the mirror's topics.exclude setting.";
     EXPIRING_READ Note "records-expire"
         "After the migration, retention will delete some old records. No consumer group is waiting to read them. The \
-        counts are approximate",
+        record counts below are approximate",
         "To keep these records, apply the listed retention setting to each topic on the source.";
     FENCES Note "fences" "These ACLs block all users from writing",
         "The mirror copies such an ACL only if it names specific topics and existed before the mirror was created. The \
-        mirror assumes that you added the others to stop producers for the cutover.";
+        mirror assumes that you added any other such ACL to stop producers for the cutover, and does not copy it.";
     MIRRORED Note "already-there"
         "These topics were already mirrored or imported: they exist on the target with the same topic IDs",
         "Run `ottla migrate compare` to verify that these topics were copied completely.";

@@ -254,7 +254,7 @@ impl PartitionWalk {
         }
         for (count, why) in [
             (explained, "removed by compaction on either the source or the target"),
-            (unchecked, "compaction may have removed the missing copies, but this was not checked"),
+            (unchecked, "compaction may have removed these records from the other cluster, but this was not checked"),
         ] {
             if count > 0 {
                 self.found.leave_out(&self.name, format_args!("{} on one side only: {why}", counted(count, "record")));

@@ -112,6 +112,6 @@ async fn skip_deleted(
 
 fn give_up(walk: &mut PartitionWalk) {
     if let Some(side) = ComparedSide::BOTH.into_iter().find(|side| walk.wanted(*side).is_some()) {
-        walk.fail(side, "the leader returned no records before the end of its log");
+        walk.fail(side, "the leader returned no records, although the end of its log had not been reached");
     }
 }
