@@ -7,11 +7,10 @@ import select
 import socket
 import subprocess
 from collections.abc import Iterator
-from dataclasses import dataclass
-from functools import cache
 from pathlib import Path
 
 import pytest
+from command_tree import Command, commands
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
@@ -45,38 +44,8 @@ UNCHECKED = re.compile(r"encryption (rotate|retire|rotate-root) --(receipt|timeo
                        r"|schemas \w+ --token|(storage format|import|export) --data-dir")
 
 
-@dataclass(frozen=True)
-class Command:
-    name: str
-    # Each flag, and whether it takes a value.
-    flags: dict[str, bool]
-    # The flags that it shares with its parent or with all clients. A command can accept these without reading them.
-    shared: set[str]
-
-    def words(self, source: str) -> list[str]:
-        return f"{self.name} {ARGUMENTS.get(self.name, '')}".replace("SOURCE", source).split()
-
-
-def _tree(words: list[str], inherited: set[str]) -> Iterator[Command]:
-    text = subprocess.check_output([os.environ["OTTLA_BIN"], *words, "-h"], text=True)
-    flags = {flag: bool(value) for flag, value in re.findall(r"(?m)^ {2}(?:-\w, | {4})(--[\w-]+)( <)?", text)}
-    flags = {flag: has_value for flag, has_value in flags.items() if flag not in ("--help", "--version")}
-    if words and not re.search(r"(?m)^Usage:.* <COMMAND>", text):
-        everywhere = {"--bootstrap-server", "--command-config", "--profile", "--json"}
-        yield Command(" ".join(words), flags, flags.keys() & (inherited | everywhere))
-    for section in re.findall(r"(?m)^Commands.*:\n((?: .*\n)+)", text):
-        for name in re.findall(r"(?m)^ {2}([a-z-]+)", section):
-            if name != "help" and not name.startswith("kafka-"):
-                is_client = "--data-dir" not in subprocess.check_output([os.environ["OTTLA_BIN"], *words, name, "-h"],
-                                                                        text=True)
-                yield from _tree([*words, name], set() if is_client and not words else set(flags))
-
-
-@cache
-def _commands() -> list[Command]:
-    commands = list(_tree([], set()))
-    assert ARGUMENTS.keys() <= {command.name for command in commands}, "the help text was not understood"
-    return commands
+def _words(command: Command, source: str) -> list[str]:
+    return f"{command.name} {ARGUMENTS.get(command.name, '')}".replace("SOURCE", source).split()
 
 
 def _is_local(command: Command) -> bool:
@@ -120,8 +89,8 @@ def _is_waiting(listener: socket.socket) -> bool:
 def test_every_client_honours_the_profile(site: Site) -> None:
     """Each way to select a cluster makes each command connect to it."""
     missed, profile = [], str(site.work / "elsewhere.properties")
-    for command in (command for command in _commands() if not _is_local(command)):
-        words = command.words(site.bootstrap)
+    for command in (command for command in commands() if not _is_local(command)):
+        words = _words(command, site.bootstrap)
         ways = {"--profile": [*words, "--profile", profile], "--profile first": ["--profile", profile, *words],
                 "-B": [*words, "-B", "ADDRESS"], "OTTLA_PROFILE": words}
         # In `topics`, --config is a topic setting, and `restore-topic` reads a broker's keys from it.
@@ -150,8 +119,8 @@ def _is_json(text: str) -> bool:
 def test_no_shared_flag_is_silently_ignored(site: Site) -> None:
     """A flag is named in a warning or an error, or it changes the outcome."""
     ignored, variables = [], {"OTTLA_PROFILE": str(site.client_properties())}
-    for command in (it for it in _commands() if it.name.split()[0] not in ("start", "dev", "fault")):
-        words = command.words(site.bootstrap)
+    for command in (it for it in commands() if it.name.split()[0] not in ("start", "dev", "fault")):
+        words = _words(command, site.bootstrap)
         _run(site, words, **variables)
         plain = _run(site, words, **variables)
         assert "Usage:" not in plain[2], f"add the required arguments of `{command.name}` to ARGUMENTS"
@@ -168,8 +137,9 @@ def test_no_shared_flag_is_silently_ignored(site: Site) -> None:
 
 
 def test_clients_share_their_flags_and_verbs(site: Site) -> None:
-    names = {command.name for command in _commands()}
-    for command in (command for command in _commands() if not _is_local(command)):
+    names = {command.name for command in commands()}
+    assert ARGUMENTS.keys() <= names, "the help text was not understood"
+    for command in (command for command in commands() if not _is_local(command)):
         assert "--json" in command.flags or command.name == "api-versions", command.name
     for verbs in (("list", "ls"), ("describe", "show"), ("create", "add"), ("delete", "remove", "rm")):
         for parent in {name.split()[0] for name in names if name.split()[-1] in verbs}:
