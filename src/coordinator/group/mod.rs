@@ -237,7 +237,12 @@ impl GroupShard {
             // A streams group without members makes place; its offsets stay.
             update.records =
                 self.streams(&request.group).map_or_else(Vec::new, |group| group.tombstones(&request.group));
+            let empty = (!self.groups.contains_key(&request.group)).then(|| update.group.to_value());
             update.join(request, id);
+            // As in Kafka, the first record of a new group describes it before any member has joined.
+            if let Some(value) = empty.filter(|_| !update.group.is_deserted()) {
+                update.records.insert(0, GroupRecord::ClassicGroup(update.id.clone(), Some(value)));
+            }
             return update.into_decision();
         };
         Decision::answer(id, GroupAnswer::JoinGroup(Err(JoinRefused { code, member_id: request.member_id })))
