@@ -27,14 +27,15 @@ use crate::handlers::api_versions;
 use crate::refusals::has_user;
 use crate::reply::Reply;
 pub use crate::sasl_session::{Admission, SaslSession};
-use crate::sasl_session::{LoginExchange, SASL_HANDSHAKE, SaslLogin, SaslState};
+use crate::sasl_session::{LoginExchange, MechanismExchange, SASL_HANDSHAKE, SaslLogin, SaslState};
 use crate::table::{self, Admitted, admit};
 use crate::translate::text;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_broker::facts::refusals::NO_API;
 use ottla_broker::principal::Principal;
-use ottla_security::listeners::EnabledMechanism;
+use ottla_security::kerberos::{GSSAPI, KerberosExchange, KerberosStep};
+use ottla_security::listeners::{EnabledMechanism, kerberos_acceptor, kerberos_exchange};
 use ottla_security::sasl::{SaslExchange, SaslInput, SaslMechanism, SaslStep};
 use ottla_security::scram::ScramUser;
 use ottla_wire::reply::Body;
@@ -58,7 +59,7 @@ pub async fn log_in(services: &Arc<Services>, connection: &Arc<Connection>, fram
             _ => client.refuse("expected a SASL handshake; the client may be configured for PLAINTEXT"),
         },
         SaslState::Session(login) => client.shake_hands(frame, Some(login)),
-        SaslState::Exchange(login) => client.exchange(frame, login),
+        SaslState::Exchange(login) => client.exchange(frame, login).await,
         SaslState::Ended => DispatchOutcome::Close,
     }
 }
@@ -96,13 +97,14 @@ impl LoggingIn<'_> {
 
     /// Remembers the user that a message of PLAIN or the first one of SCRAM names, if there is such a user.
     fn note_user(&self, login: &mut LoginExchange, token: &[u8]) {
+        let MechanismExchange::Base(_, offered) = &login.exchange else { return };
         let text = std::str::from_utf8(token).unwrap_or_default();
-        let named = match login.offered.mechanism {
+        let named = match offered.mechanism {
             SaslMechanism::Plain => text.split('\0').nth(1),
             SaslMechanism::Scram(_) => text.split(',').nth(2).and_then(|field| field.strip_prefix("n=")),
             SaslMechanism::OAuthBearer => None,
         };
-        let known = named.filter(|name| has_user(self.services, std::slice::from_ref(&login.offered), name));
+        let known = named.filter(|name| has_user(self.services, std::slice::from_ref(offered), name));
         login.user = login.user.take().or(known.map(str::to_owned));
         if let Some(user) = &login.user {
             self.user.get_or_init(|| user.clone());
@@ -159,35 +161,65 @@ impl LoggingIn<'_> {
             Err(outcome) => return outcome,
         };
         let Some(request) = decode::<SaslHandshakeRequest>(&ctx, body) else { return DispatchOutcome::Close };
-        let offered = &self.offered;
-        let names = offered.iter().map(|offered| text(offered.mechanism.name())).collect();
+        let settings = &self.services.logins.settings;
+        let kerberos = kerberos_acceptor(settings, &self.connection.listener);
+        let mut names = Vec::from_iter(self.offered.iter().map(|offered| text(offered.mechanism.name())));
+        if let Some(acceptor) = &kerberos {
+            names.insert(acceptor.position.min(names.len()), text(GSSAPI));
+        }
         let answer = SaslHandshakeResponse::default().with_mechanisms(names);
-        let to = ResponseTo::from(&ctx.request);
-        let chosen = offered.iter().find(|offered| offered.mechanism.name() == request.mechanism.as_str());
-        let Some(chosen) = chosen else {
-            let answer = answer.with_error_code(ErrorCode::UnsupportedSaslMechanism.code());
-            let why = format!("SASL mechanism {:?} is not enabled", request.mechanism.as_str());
-            return self.answer_and_close(&why, encode(to, answer));
-        };
+        let (to, wanted) = (ResponseTo::from(&ctx.request), request.mechanism.as_str());
+        let (mechanism, session_max, exchange) =
+            match (self.offered.iter().find(|it| it.mechanism.name() == wanted), kerberos) {
+                (Some(chosen), _) => (chosen.mechanism.name(), chosen.session_max, self.base_exchange(chosen)),
+                (None, Some(acceptor)) if wanted == GSSAPI => {
+                    let exchange = kerberos_exchange(settings, Arc::clone(&acceptor), self.env().random_u64());
+                    (GSSAPI, acceptor.session_max, MechanismExchange::Kerberos(exchange))
+                }
+                (None, _) => {
+                    let answer = answer.with_error_code(ErrorCode::UnsupportedSaslMechanism.code());
+                    return self
+                        .answer_and_close(&format!("SASL mechanism {wanted:?} is not enabled"), encode(to, answer));
+                }
+            };
+        let in_requests = ctx.request.version >= 1;
+        let login = LoginExchange { exchange, mechanism, session_max, in_requests, renews, user: None };
+        self.session.put(SaslState::Exchange(Box::new(login)));
+        encode(to, answer).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
+    }
+
+    fn base_exchange(&self, chosen: &EnabledMechanism) -> MechanismExchange {
         let input = SaslInput {
             plain_users: Arc::clone(&chosen.plain_users),
             token_rules: chosen.token_rules.clone(),
             nonce: self.env().random_text(),
             disguise: self.services.logins.fake_salt_key.clone(),
         };
-        self.session.put(SaslState::Exchange(Box::new(LoginExchange {
-            exchange: SaslExchange::new(chosen.mechanism, input),
-            offered: chosen.clone(),
-            in_requests: ctx.request.version >= 1,
-            renews,
-            user: None,
-        })));
-        encode(to, answer).map_or(DispatchOutcome::Close, DispatchOutcome::Now)
+        MechanismExchange::Base(SaslExchange::new(chosen.mechanism, input), chosen.clone())
+    }
+
+    /// `None` closes the connection without an error, as Kafka does for a replay, so that the client retries.
+    async fn kerberos_step(&self, exchange: &mut KerberosExchange, token: &[u8]) -> Option<SaslStep> {
+        // The KDC uses a new key at once. The periodic reload reports a file that cannot be read.
+        if let Some(acceptor) = exchange.with_stale_keytab(token) {
+            _ = self.env().blocking(move || acceptor.keytab.reload(&|path| std::fs::read(path))).await;
+        }
+        match exchange.receive(token, self.env().wall_ms()) {
+            KerberosStep::Continue(answer) => Some(SaslStep::Continue(answer)),
+            KerberosStep::Done(user) => {
+                Some(SaslStep::Done { user, is_token: false, groups: Vec::new(), answer: Vec::new(), expires_ms: None })
+            }
+            KerberosStep::Rejected(why) => Some(SaslStep::Refused { why, told: None }),
+            KerberosStep::Replayed(why) => {
+                self.refuse(&format!("{why} ({GSSAPI})"));
+                None
+            }
+        }
     }
 
     /// Takes a token of the client.
-    fn exchange(&self, frame: Bytes, mut login: Box<LoginExchange>) -> DispatchOutcome {
-        let (mechanism, renews) = (login.offered.mechanism, login.renews.take());
+    async fn exchange(&self, frame: Bytes, mut login: Box<LoginExchange>) -> DispatchOutcome {
+        let (mechanism, renews) = (login.mechanism, login.renews.take());
         if renews.as_ref().is_some_and(|earlier| earlier.mechanism != mechanism) {
             return self.refuse("the client changed its SASL mechanism during re-authentication");
         }
@@ -202,13 +234,19 @@ impl LoggingIn<'_> {
         let image = self.services.metadata.image();
         let now_ms = self.env().wall_ms();
         let delegated = |id: &str| image.delegation_tokens.get(id).filter(|token| !token.has_expired(now_ms));
-        let credential = |user: &ScramUser| match mechanism {
-            SaslMechanism::Scram(mechanism) if user.is_token => delegated(&user.name)
-                .and_then(|_| self.services.logins.token_passwords.credential(&user.name, mechanism)),
-            SaslMechanism::Scram(mechanism) => image.scram_credentials.get(&user.name, mechanism).cloned(),
-            SaslMechanism::Plain | SaslMechanism::OAuthBearer => None,
+        let step = match &mut login.exchange {
+            MechanismExchange::Kerberos(exchange) => self.kerberos_step(exchange, &token).await,
+            MechanismExchange::Base(exchange, offered) => Some(exchange.receive(&token, now_ms, |user: &ScramUser| {
+                let SaslMechanism::Scram(scram) = offered.mechanism else { return None };
+                match user.is_token {
+                    true => delegated(&user.name)
+                        .and_then(|_| self.services.logins.token_passwords.credential(&user.name, scram)),
+                    false => image.scram_credentials.get(&user.name, scram).cloned(),
+                }
+            })),
         };
-        match login.exchange.receive(&token, now_ms, credential) {
+        let Some(step) = step else { return DispatchOutcome::Close };
+        match step {
             SaslStep::Continue(answer) => {
                 login.renews = renews;
                 self.session.put(SaslState::Exchange(login));
@@ -231,9 +269,15 @@ impl LoggingIn<'_> {
                     return self.fail(to, "the client re-authenticated as a different user", told.into());
                 }
                 let left = expires_ms.map(|end| Duration::from_millis(u64::try_from(end - now_ms).unwrap_or(0)));
-                let session_max = login.offered.session_max.into_iter().chain(left).min();
+                let session_max = login.session_max.into_iter().chain(left).min();
                 self.open(principal, mechanism, session_max);
-                self.answer(to, answer, session_max.unwrap_or_default())
+                // Without SaslAuthenticate, GSSAPI has no last token.
+                let is_silent = to.is_none() && mechanism == GSSAPI;
+                if is_silent {
+                    DispatchOutcome::Silent
+                } else {
+                    self.answer(to, answer, session_max.unwrap_or_default())
+                }
             }
             SaslStep::Refused { why, told } => {
                 let told = told.unwrap_or_else(|| general(mechanism, renews.is_some()));
@@ -243,7 +287,7 @@ impl LoggingIn<'_> {
     }
 
     /// Serves the client from now on, until its session expires.
-    fn open(&self, principal: Principal, mechanism: SaslMechanism, session_max: Option<Duration>) {
+    fn open(&self, principal: Principal, mechanism: &'static str, session_max: Option<Duration>) {
         let Connection { id, peer, .. } = &**self.connection;
         tracing::debug!(connection = id, %peer, %principal, %mechanism, "authenticated");
         self.connection.authenticated(principal.clone());
@@ -310,7 +354,7 @@ fn unknown_topics(request: MetadataRequest) -> MetadataResponse {
 }
 
 /// The error message that tells a client nothing about the reason.
-fn general(mechanism: SaslMechanism, renews: bool) -> String {
+fn general(mechanism: &str, renews: bool) -> String {
     let during = if renews { "re-authentication" } else { "authentication" };
     format!("Authentication failed during {during} due to invalid credentials with SASL mechanism {mechanism}")
 }

@@ -80,7 +80,7 @@ impl Context {
         let channel = ClientChannel {
             listener: connection.listener.to_string(),
             has_tls: security.is_some_and(|security| security.tls.is_some()),
-            sasl_mechanism: connection.sasl.as_ref().and_then(|sasl| Some(sasl.mechanism()?.name().to_owned())),
+            sasl_mechanism: connection.sasl.as_ref().and_then(|sasl| Some(sasl.mechanism()?.to_owned())),
         };
         let ((software, version), channel) = match connection.is_in_process {
             true => ((INQUIRING_SOFTWARE, env!("CARGO_PKG_VERSION")), ClientChannel::default()),

@@ -7,8 +7,9 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use ottla_broker::principal::Principal;
+use ottla_security::kerberos::KerberosExchange;
 use ottla_security::listeners::EnabledMechanism;
-use ottla_security::sasl::{SaslExchange, SaslMechanism};
+use ottla_security::sasl::SaslExchange;
 
 pub(super) const SASL_HANDSHAKE: i16 = 17;
 
@@ -37,8 +38,10 @@ pub(super) enum SaslState {
 
 /// A login that is under way.
 pub(super) struct LoginExchange {
-    pub exchange: SaslExchange,
-    pub offered: EnabledMechanism,
+    pub exchange: MechanismExchange,
+    pub mechanism: &'static str,
+    /// `connections.max.reauth.ms`.
+    pub session_max: Option<Duration>,
     /// Tokens come in SaslAuthenticate requests; else they come bare.
     pub in_requests: bool,
     /// The login that this one renews.
@@ -47,11 +50,17 @@ pub(super) struct LoginExchange {
     pub user: Option<String>,
 }
 
+/// [`SaslExchange`], which is exported, together with the mechanisms that were added later.
+pub(super) enum MechanismExchange {
+    Base(SaslExchange, EnabledMechanism),
+    Kerberos(KerberosExchange),
+}
+
 /// A successful login.
 #[derive(Clone)]
 pub(super) struct SaslLogin {
     pub principal: Principal,
-    pub mechanism: SaslMechanism,
+    pub mechanism: &'static str,
     pub began: Instant,
     pub ends: Option<Instant>,
 }
@@ -74,7 +83,7 @@ impl SaslSession {
     }
 
     /// The mechanism of the login in force.
-    pub(super) fn mechanism(&self) -> Option<SaslMechanism> {
+    pub(super) fn mechanism(&self) -> Option<&'static str> {
         match &*self.0.lock() {
             SaslState::Session(login) => Some(login.mechanism),
             _ => None,

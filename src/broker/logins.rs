@@ -9,7 +9,7 @@ use ottla_base::env::Env;
 use ottla_config::BrokerSettings;
 use ottla_security::Secret;
 use ottla_security::delegation::TokenPasswords;
-use ottla_security::listeners::SecuritySettings;
+use ottla_security::listeners::{SecuritySettings, kerberos_acceptor};
 
 /// The shortest time between two warnings about nodes that are not authorized.
 const REFUSED_NODES_PERIOD: Duration = Duration::from_secs(60);
@@ -38,6 +38,10 @@ impl LoginState {
             fake_salt_key,
             settings,
         }
+    }
+
+    pub fn offers_kerberos(&self, listener: &str) -> bool {
+        kerberos_acceptor(&self.settings, listener).is_some()
     }
 }
 

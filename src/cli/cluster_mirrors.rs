@@ -18,8 +18,9 @@ use super::streaming::{complain, run_stream, warn};
 use super::{MACHINE, environment, read_text, refuse};
 use ottla_admin::mirrors::{MirrorSource, TopicPatterns};
 use ottla_client::KafkaClient;
-use ottla_config::ClientSettings;
+use ottla_config::{ClientSettings, JavaOptions};
 use ottla_security::aws_iam;
+use ottla_security::kerberos::{DEFAULT_KRB5_CONF, krb5_conf_path};
 use ottla_security::listeners::OutgoingSecurity;
 use ottla_tools::mirrors::MirrorTopicChoice;
 
@@ -322,8 +323,10 @@ fn read_source(file: &Path) -> Result<MirrorSource, String> {
         warn(&blame(format!("ignoring properties that do not apply to a mirror: {}", unused.join(", "))));
     }
     let files = RefCell::new(BTreeMap::new());
+    let java = JavaOptions::of(&environment());
     let record = |path: &str| {
-        std::fs::read(path).inspect(|bytes| {
+        // The brokers know no options of this process, so they look for its krb5.conf under the default name.
+        std::fs::read(if path == DEFAULT_KRB5_CONF { krb5_conf_path(&java) } else { path }).inspect(|bytes| {
             files.borrow_mut().insert(path.to_owned(), bytes.clone());
         })
     };

@@ -73,6 +73,13 @@ pub(super) fn translate(
         let module = if mechanism.starts_with("SCRAM") { "scram.ScramLoginModule" } else { "plain.PlainLoginModule" };
         let (user, password) = (quoted(&user), quoted(&password));
         add("sasl.jaas.config", format!("{SECURITY_PACKAGE}.{module} required username={user} password={password};"));
+    } else if is_kerberos(&mechanism, entries) {
+        let options = match literal("sasl.kerberos.keytab").zip(literal("sasl.kerberos.principal")) {
+            Some((keytab, name)) => format!("useKeyTab=true keyTab={} principal={}", quoted(&keytab), quoted(&name)),
+            None => "useTicketCache=true".to_owned(),
+        };
+        add("sasl.jaas.config", format!("com.sun.security.auth.module.Krb5LoginModule required {options};"));
+        add("sasl.kerberos.service.name", "kafka".into());
     } else if literal("sasl.oauthbearer.method").is_some_and(|method| method.eq_ignore_ascii_case("oidc")) {
         let options = [("clientId", "client.id"), ("clientSecret", "client.secret"), ("scope", "scope")];
         let option = |(name, key): (&str, &str)| {
@@ -90,6 +97,14 @@ pub(super) fn translate(
     translated.warnings = warnings(entries, &literal);
     translated.lines = lines(entries);
     Ok(translated)
+}
+
+/// True if the file uses GSSAPI with a property that only librdkafka has. A Java client may use a JAAS file instead.
+fn is_kerberos(mechanism: &str, entries: &BTreeMap<String, PropertyEntry>) -> bool {
+    let own = ["sasl.mechanisms", "sasl.kerberos.keytab", "sasl.kerberos.principal"];
+    ["GSSAPI", ""].contains(&mechanism)
+        && !entries.contains_key("sasl.jaas.config")
+        && own.iter().any(|key| entries.contains_key(*key))
 }
 
 /// About the security properties that have no effect.

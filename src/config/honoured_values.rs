@@ -33,7 +33,10 @@ fn honourable(key: &str) -> Option<Honourable> {
             "kafka.security.authorizer.AclAuthorizer",
             "kafka.security.auth.SimpleAclAuthorizer",
         ]),
-        "principal.builder.class" => Classes(&[".authenticator.DefaultKafkaPrincipalBuilder"]),
+        "principal.builder.class" => Classes(&[
+            ".authenticator.DefaultKafkaPrincipalBuilder",
+            "io.strimzi.kafka.oauth.server.OAuthKafkaPrincipalBuilder",
+        ]),
         "create.topic.policy.class.name" | "alter.config.policy.class.name" | "security.providers" => Classes(&[]),
         "sasl.server.callback.handler.class" => Classes(&[
             ".plain.internals.PlainServerCallbackHandler",
@@ -41,20 +44,26 @@ fn honourable(key: &str) -> Option<Honourable> {
             ".oauthbearer.OAuthBearerValidatorCallbackHandler",
             ".oauthbearer.secured.OAuthBearerValidatorCallbackHandler",
             ".oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler",
+            ".authenticator.SaslServerCallbackHandler",
+            "io.strimzi.kafka.oauth.server.JaasServerOauthValidatorCallbackHandler",
         ]),
         "sasl.login.callback.handler.class" => Classes(&[
             ".authenticator.AbstractLogin$DefaultLoginCallbackHandler",
             ".oauthbearer.OAuthBearerLoginCallbackHandler",
             ".oauthbearer.secured.OAuthBearerLoginCallbackHandler",
             ".oauthbearer.internals.unsecured.OAuthBearerUnsecuredLoginCallbackHandler",
+            "io.strimzi.kafka.oauth.client.JaasClientOauthLoginCallbackHandler",
         ]),
         "sasl.client.callback.handler.class" => Classes(&[
             ".authenticator.SaslClientCallbackHandler",
             ".oauthbearer.internals.OAuthBearerSaslClientCallbackHandler",
+            ".kerberos.KerberosClientCallbackHandler",
         ]),
-        "sasl.login.class" => {
-            Classes(&[".authenticator.DefaultLogin", ".oauthbearer.internals.OAuthBearerRefreshingLogin"])
-        }
+        "sasl.login.class" => Classes(&[
+            ".authenticator.DefaultLogin",
+            ".kerberos.KerberosLogin",
+            ".oauthbearer.internals.OAuthBearerRefreshingLogin",
+        ]),
         "sasl.oauthbearer.jwt.validator.class" => Classes(&[
             ".oauthbearer.DefaultJwtValidator",
             ".oauthbearer.BrokerJwtValidator",

@@ -24,6 +24,12 @@ pub struct JavaOptions {
     properties: BTreeMap<String, String>,
     /// `http_proxy`, `https_proxy` and `no_proxy`, by their names in small letters.
     proxy_variables: BTreeMap<String, String>,
+    security_variables: BTreeMap<String, String>,
+}
+
+/// The environment variables that Kerberos and Strimzi's OAuth library read.
+pub fn security_variables(java: &JavaOptions) -> &BTreeMap<String, String> {
+    &java.security_variables
 }
 
 // The values may be passwords.
@@ -59,6 +65,8 @@ impl JavaOptions {
                 options.proxy_variables.insert(name.to_owned(), text.to_owned());
             }
         }
+        let is_for_security = |name: &str| ["KRB5", "OAUTH_", "oauth."].iter().any(|start| name.starts_with(start));
+        options.security_variables = environment.iter().filter(|(name, _)| is_for_security(name)).cloned().collect();
         options
     }
 

@@ -58,6 +58,10 @@ impl JavaPattern {
 
     /// `String.replaceAll`, which also finds the empty match right behind another; `None` if the search takes too long.
     pub fn replace_all(&self, text: &str, replacement: &[Replacement]) -> Option<String> {
+        self.replace(text, replacement, true)
+    }
+
+    fn replace(&self, text: &str, replacement: &[Replacement], repeats: bool) -> Option<String> {
         let (mut replaced, mut copied, mut from) = (String::new(), 0, 0);
         while from <= text.len() {
             let Some(found) = self.anywhere.captures_from_pos(text, from).ok()? else { break };
@@ -70,10 +74,15 @@ impl JavaPattern {
                 }
             }
             let step = if range.is_empty() { text[range.end..].chars().next().map_or(1, char::len_utf8) } else { 0 };
-            (copied, from) = (range.end, range.end + step);
+            (copied, from) = (range.end, if repeats { range.end + step } else { usize::MAX });
         }
         Some(replaced + &text[copied..])
     }
+}
+
+/// `String.replaceFirst`; `None` if the search takes too long.
+pub fn java_replace_first(pattern: &JavaPattern, text: &str, replacement: &[Replacement]) -> Option<String> {
+    pattern.replace(text, replacement, false)
 }
 
 /// As [`JavaPattern::new`], but each of its automata and their caches takes at most `bytes`.

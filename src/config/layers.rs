@@ -588,7 +588,8 @@ fn is_quoted(text: &str) -> bool {
 const LISTENER_KEYS: [&str; 3] = ["max.connections", "max.connection.creation.rate", "connections.max.reauth.ms"];
 
 fn is_honoured_for_a_listener(row: &SettingRow) -> bool {
-    LISTENER_KEYS.contains(&row.name) || ["sasl.", "ssl."].iter().any(|start| row.name.starts_with(start))
+    LISTENER_KEYS.contains(&row.name)
+        || ["sasl.", "ssl.", "ottla.proxy."].iter().any(|start| row.name.starts_with(start))
 }
 
 fn without_effect(row: &SettingRow, name: &str) -> Option<&'static str> {

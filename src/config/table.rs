@@ -238,8 +238,9 @@ const THROTTLED: &str = "[partitionId]:[brokerId],... or *";
 
 // Why a setting has no effect.
 const THREADS: &str = "Ottla has one shared thread pool instead of Kafka's separate pools";
-const NO_KERBEROS: &str = "Kerberos is not supported";
-const OF_KAFKA: &str = "only Kafka's built-in classes are recognized; startup fails if any other class is specified";
+const NO_RELOGIN: &str = "Ottla requests a ticket from the KDC when a new connection needs one";
+const OF_KAFKA: &str =
+    "only Kafka's built-in classes and Strimzi's OAuth classes are recognized; any other fails startup";
 const OF_JAVA: &str = "the standard Java values are accepted and ignored; startup fails with any other value";
 const REFUSED: &str = "Java classes cannot be loaded, so startup fails if a class is specified";
 const BY_FACTOR: &str = "only sasl.login.refresh.window.factor determines when a token is refreshed";
@@ -285,6 +286,13 @@ settings! {
         hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
             "The delay after startup before the first retention check. A value of 30 seconds (the default) or less is \
              capped at log.retention.check.interval.ms.";
+    }
+    section "PROXY protocol" {
+        "ottla.proxy.protocol.networks" ottla_proxy_protocol_networks: Vec<String> = "",
+            Custom { check: crate::proxy_protocol::check, allowed: "IP addresses and CIDR networks" }, ReadOnly, Yes,
+            "The load balancers whose connections must begin with a PROXY protocol header (version 1 or 2). ACLs, \
+             limits and logs then use the client address in the header. Set it for one listener, with the prefix \
+             listener.name.<listener>.";
     }
     section "Disk health" {
         "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
@@ -1014,8 +1022,7 @@ settings! {
         "principal.builder.class" principal_builder_class: ClassName = PRINCIPAL_BUILDER, Any, PerBroker,
             Partly(OF_KAFKA),
             "The class that determines the principal of a connection.";
-        "sasl.enabled.mechanisms" sasl_enabled_mechanisms: Vec<String> = "GSSAPI", Distinct, PerBroker,
-            Partly("only PLAIN, SCRAM-SHA-256, SCRAM-SHA-512 and OAUTHBEARER are supported"),
+        "sasl.enabled.mechanisms" sasl_enabled_mechanisms: Vec<String> = "GSSAPI", Distinct, PerBroker, Yes,
             "The SASL mechanisms offered to clients.";
         "sasl.mechanism.inter.broker.protocol" sasl_mechanism_inter_broker_protocol: String = "GSSAPI", Any,
             PerBroker, Yes,
@@ -1024,14 +1031,14 @@ settings! {
             Yes,
             "The SASL mechanism for connections to controllers.";
         "sasl.jaas.config" sasl_jaas_config: Option<Password> = null, Any, PerBroker,
-            Partly("only the PLAIN, SCRAM and OAUTHBEARER login modules are supported"),
+            Partly("only the PLAIN, SCRAM, OAUTHBEARER and Kerberos login modules are supported"),
             "The JAAS login modules and their options, including credentials.";
         "sasl.server.callback.handler.class" sasl_server_callback_handler_class: Option<ClassName> = null, Any,
             ReadOnly, Partly(OF_KAFKA),
             "The callback handler class that verifies SASL credentials.";
         "sasl.kerberos.service.name" sasl_kerberos_service_name: Option<String> = null, Any, PerBroker,
-            Ignored(NO_KERBEROS),
-            "The broker's Kerberos service name.";
+            Yes,
+            "The first part of the brokers' Kerberos principals. Defaults to that of this node's principal.";
         "sasl.oauthbearer.jwks.endpoint.url" sasl_oauthbearer_jwks_endpoint_url: Option<String> = null, Any, ReadOnly,
             Yes,
             "The URL of the identity provider's JSON Web Key Set (JWKS), used to verify token signatures.";
@@ -1279,20 +1286,20 @@ settings! {
             sasl_client_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),
             "The callback handler class for outgoing SASL connections.";
         "sasl.kerberos.kinit.cmd" sasl_kerberos_kinit_cmd: String = "/usr/bin/kinit", Any, PerBroker,
-            Ignored(NO_KERBEROS),
+            Ignored(NO_RELOGIN),
             "The path to the kinit command.";
         "sasl.kerberos.min.time.before.relogin" sasl_kerberos_min_time_before_relogin: i64 = "60000", Any, PerBroker,
-            Ignored(NO_KERBEROS),
+            Ignored(NO_RELOGIN),
             "The minimum time between Kerberos logins, in milliseconds.";
         "sasl.kerberos.principal.to.local.rules"
             sasl_kerberos_principal_to_local_rules: Vec<String> = "DEFAULT", Distinct,
-            PerBroker, Ignored(NO_KERBEROS),
+            PerBroker, Yes,
             "The rules that map Kerberos principals to short names.";
         "sasl.kerberos.ticket.renew.jitter" sasl_kerberos_ticket_renew_jitter: f64 = "0.05", Any, PerBroker,
-            Ignored(NO_KERBEROS),
+            Ignored(NO_RELOGIN),
             "The random jitter applied to the Kerberos ticket renewal time.";
         "sasl.kerberos.ticket.renew.window.factor"
-            sasl_kerberos_ticket_renew_window_factor: f64 = "0.8", Any, PerBroker, Ignored(NO_KERBEROS),
+            sasl_kerberos_ticket_renew_window_factor: f64 = "0.8", Any, PerBroker, Yes,
             "The fraction of a Kerberos ticket's lifetime after which it is renewed.";
         "sasl.login.callback.handler.class"
             sasl_login_callback_handler_class: Option<ClassName> = null, Any, ReadOnly, Partly(OF_KAFKA),

@@ -100,7 +100,11 @@ impl MirrorSettings {
         let variable = |name: &str| config.cloud_variable(name).map(str::to_owned);
         let connector = with_iam_login(Connector::new(env, &security), &source.settings, &variable, true)?;
         if security.reads_files() {
-            return Err("sasl.oauthbearer: a mirror cannot read a token or assertion from a file".into());
+            return Err(
+                "a mirror cannot read a token or assertion from a file, or use a Kerberos credential cache. Use \
+                        an OAuth client secret or a keytab"
+                    .into(),
+            );
         }
         let choice = |what: &str| {
             NameChoice::new(what, &values.list(&format!("{what}.include")), &values.list(&format!("{what}.exclude")))

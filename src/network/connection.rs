@@ -206,7 +206,9 @@ impl RequestReader<'_> {
                 Ok(None) => {}
                 Err(refused) => {
                     let Connection { id, peer, .. } = &**self.connection;
-                    tracing::info!(connection = id, %peer, "connection closed: {refused}");
+                    let why = ottla_config::unexpected_proxy_header(&refused.size.to_be_bytes());
+                    let why = why.unwrap_or_else(|| refused.to_string());
+                    tracing::info!(connection = id, %peer, "connection closed: {why}");
                     let (refusals, api_key) = (&self.shared.refusals, self.buffer.api_key());
                     self.connection.note_refused_frame(refusals, refused.size, frame_bytes_max, api_key);
                     return Err(ReadEnd::Done);

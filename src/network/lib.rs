@@ -10,6 +10,7 @@
 //!
 //! Main modules:
 //! * `connection` reads frames and writes responses in request order.
+//! * `acceptor` accepts connections, and `proxy_header` reads the PROXY protocol.
 //! * `opening` performs the TLS handshake.
 //! * `limits`, `slots` and `budget` limit the number of connections and the memory of in-flight requests.
 //!
@@ -17,13 +18,15 @@
 //! * This crate reads only the API key of a request, and passes each frame to the given [`Dispatch`].
 //! * After [`Network::stop`], no connection is open and no port is bound.
 //!
-//! Test suites in `compat-tests`: `sick-disks`, `java`, `python-confluent`, `security`, `hostile`.
+//! Test suites in `compat-tests`: `sick-disks`, `java`, `python-confluent`, `security`, `hostile`, `proxy-protocol`.
 
+mod acceptor;
 mod budget;
 mod bursts;
 mod connection;
 mod limits;
 mod opening;
+mod proxy_header;
 mod rare_event;
 mod replies;
 mod slots;
@@ -35,41 +38,31 @@ mod tests;
 use std::collections::BTreeMap;
 use std::io;
 use std::net::SocketAddr;
-use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
 use bytes::Bytes;
-use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
+use acceptor::Acceptor;
 use budget::Budget;
-use ottla_api::authentication::SaslSession;
 use ottla_api::context::{Connection, Services};
 use ottla_api::dispatch::{self, DispatchOutcome};
-use ottla_base::env::{BoxFuture, Duplex, Env, Listener, spawn_vital};
+use ottla_base::env::{BoxFuture, Env, Listener, spawn_vital};
 use ottla_base::pacing::{Pacer, time_at_rate};
 use ottla_broker::audit_limit::AuditLimit;
 use ottla_broker::facts::refusals::Refusals;
 use ottla_broker::quotas::Quotas;
-use ottla_config::{ListenerSetting, SecurityProtocol};
+use ottla_config::{Config, ListenerSetting, ProxyNetworks, SecurityProtocol};
 use ottla_security::listeners::ListenerSecurity;
-use slots::{ConnectionSlot, Slots};
+use slots::Slots;
 
 pub use limits::NetworkLimits;
 pub use stats::{ListenerStats, Stats};
-
-/// Pause after an accept that failed, for example because the process has no file descriptor left.
-const ACCEPT_RETRY: Duration = Duration::from_millis(100);
-/// The approximate CPU time of accepting a connection and starting its task.
-const ACCEPT_WORK: Duration = Duration::from_micros(15);
-
-/// Maximum number of rate-limited connections that wait for a delayed close. Further ones are closed at once.
-const DELAYED_CLOSES_MAX: usize = 1000;
 
 /// Handles a frame. The future completes when the part of the request that must run in connection order is done.
 pub type Dispatch = Arc<dyn Fn(Arc<Connection>, Bytes) -> BoxFuture<'static, DispatchOutcome> + Send + Sync>;
@@ -82,7 +75,7 @@ pub fn dispatch_to(services: Arc<Services>) -> Dispatch {
 /// Listeners that are bound and do not accept yet.
 pub struct Listeners {
     env: Env,
-    bound: Vec<BoundListener>,
+    bound: Vec<(BoundListener, Box<dyn Listener>)>,
     refusals: Arc<Refusals>,
 }
 
@@ -91,8 +84,8 @@ struct BoundListener {
     controller: bool,
     protocol: SecurityProtocol,
     security: Option<Arc<ListenerSecurity>>,
+    proxies: ProxyNetworks,
     address: SocketAddr,
-    listener: Box<dyn Listener>,
 }
 
 impl Listeners {
@@ -105,27 +98,36 @@ impl Listeners {
                 io::Error::new(error.kind(), format!("listener {name} cannot bind {host}:{port}: {error}"))
             })?;
             let address = listener.local_addr()?;
-            bound.push(BoundListener {
+            let described = BoundListener {
                 name: Arc::from(&*setting.name),
                 controller: setting.controller,
                 protocol: setting.protocol,
                 security: None,
+                proxies: ProxyNetworks::default(),
                 address,
-                listener,
-            });
+            };
+            bound.push((described, listener));
         }
         Ok(Listeners { env: env.clone(), bound, refusals: Arc::new(Refusals::new(env)) })
     }
 
     /// Name and address of every listener, with the port the system chose if port 0 was asked for.
     pub fn addresses(&self) -> impl Iterator<Item = (&str, SocketAddr)> {
-        self.bound.iter().map(|bound| (&*bound.name, bound.address))
+        self.bound.iter().map(|(bound, _)| (&*bound.name, bound.address))
     }
 
     /// Sets the TLS and SASL settings of the listeners, by name.
     pub fn secured(mut self, security: &BTreeMap<String, Arc<ListenerSecurity>>) -> Listeners {
-        for bound in &mut self.bound {
+        for (bound, _) in &mut self.bound {
             bound.security = security.get(&*bound.name).cloned();
+        }
+        self
+    }
+
+    /// Enables the PROXY protocol on the listeners that have `ottla.proxy.protocol.networks`.
+    pub fn behind_proxies(mut self, config: &Config) -> Listeners {
+        for (bound, _) in &mut self.bound {
+            bound.proxies = ProxyNetworks::of(config, &bound.name);
         }
         self
     }
@@ -138,7 +140,7 @@ impl Listeners {
     /// Starts accepting connections, within the limits and the per-IP quotas: on controller listeners at once, on
     /// client listeners after [`Network::open`].
     pub fn serve(self, limits: NetworkLimits, quotas: Arc<Quotas>, dispatch: Dispatch) -> Network {
-        let by_listener = |bound: &BoundListener| {
+        let by_listener = |(bound, _): &(BoundListener, _)| {
             Arc::new(ListenerStats { listener: Arc::clone(&bound.name), ..ListenerStats::default() })
         };
         let (budget, fetch_budget) =
@@ -162,11 +164,11 @@ impl Listeners {
             phase: watch::Sender::new(NetworkPhase::Starting),
             env: self.env,
         });
-        for (bound, stats) in self.bound.into_iter().zip(&stats.listeners) {
+        for ((bound, listener), stats) in self.bound.into_iter().zip(&stats.listeners) {
             tracing::info!(listener = &*bound.name, address = %bound.address, "listening");
             let rate = ConnectionRate::default();
             let accepting = Acceptor { shared: Arc::clone(&shared), bound, stats: Arc::clone(stats), rate };
-            spawn_vital(&shared.env, "listener", accepting.run());
+            spawn_vital(&shared.env, "listener", Arc::new(accepting).run(listener));
         }
         Network { shared, stats }
     }
@@ -261,136 +263,5 @@ impl Network {
         }
         self.shared.phase.send_replace(NetworkPhase::Closed);
         self.shared.phase.closed().await;
-    }
-}
-
-/// One listener's accept loop.
-struct Acceptor {
-    shared: Arc<NetworkState>,
-    bound: BoundListener,
-    stats: Arc<ListenerStats>,
-    rate: ConnectionRate,
-}
-
-impl Acceptor {
-    async fn run(self) {
-        let mut phase = self.shared.phase.subscribe();
-        if !self.bound.controller {
-            connection::reached(&mut phase, NetworkPhase::Serving).await;
-        }
-        let (env, mut burst) = (&self.shared.env, bursts::Burst::default());
-        loop {
-            let accepted = tokio::select! {
-                biased;
-                () = connection::reached(&mut phase, NetworkPhase::Draining) => return,
-                accepted = self.accept() => accepted,
-            };
-            match accepted {
-                Ok((stream, peer)) => self.admit(stream, peer),
-                Err(error) => {
-                    tracing::warn!(listener = &*self.bound.name, %error, "error while accepting connection");
-                    env.sleep(ACCEPT_RETRY).await;
-                }
-            }
-            if burst.must_make_way(env.now()) {
-                env.make_way().await;
-            }
-            burst.note(ACCEPT_WORK, env.now());
-        }
-    }
-
-    /// The next connection, as soon as the limits allow it.
-    async fn accept(&self) -> io::Result<(Box<dyn Duplex>, SocketAddr)> {
-        let shared = &self.shared;
-        let name = &*self.bound.name;
-        let current_limits = || {
-            let limits = shared.limits.load();
-            (limits.connections_max, limits.of_listener(name).connections_max)
-        };
-        shared.slots.below(name, current_limits).await;
-        let accepted = self.bound.listener.accept().await?;
-        let limits = shared.limits.load_full();
-        let now = shared.env.now();
-        let allowed = shared.rate.next(now, limits.connections_per_second_max);
-        let allowed = allowed.max(self.rate.next(now, limits.of_listener(name).connections_per_second_max));
-        if allowed > now {
-            shared.env.sleep_until(allowed).await;
-        }
-        Ok(accepted)
-    }
-
-    /// Closes a connection above the creation rate of its address after `wait`, so that its client does not connect
-    /// again at once.
-    fn close_later(&self, stream: Box<dyn Duplex>, wait: Duration) {
-        self.stats.refused.add(1);
-        let delayed_closes = Arc::clone(&self.shared.delayed_closes);
-        if delayed_closes.fetch_add(1, Ordering::Relaxed) >= DELAYED_CLOSES_MAX {
-            delayed_closes.fetch_sub(1, Ordering::Relaxed);
-            return;
-        }
-        let env = self.shared.env.clone();
-        self.shared.env.spawn(async move {
-            env.sleep(wait).await;
-            drop(stream);
-            delayed_closes.fetch_sub(1, Ordering::Relaxed);
-        });
-    }
-
-    fn admit(&self, stream: Box<dyn Duplex>, peer: SocketAddr) {
-        let address = peer.ip().to_canonical();
-        if let Some(wait) = self.shared.quotas.connected(address) {
-            let reason = || format!("Address {address} exceeded its connection_creation_rate quota");
-            self.shared.refusals.note_connection(address, "THROTTLED", reason);
-            return self.close_later(stream, wait);
-        }
-        let limit = self.shared.limits.load().per_ip(address);
-        let Some(slot) = self.shared.slots.take(&self.bound.name, address, limit) else {
-            self.stats.refused.add(1);
-            let listener = &*self.bound.name;
-            tracing::info!(
-                listener, %peer, limit,
-                "connection rejected: address already has the configured maximum number of connections"
-            );
-            let reason = || format!("Address {address} reached the max.connections.per.ip limit of {limit}");
-            self.shared.refusals.note_connection(address, "TOO_MANY_CONNECTIONS", reason);
-            return;
-        };
-        let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
-        let mut connection = Connection::new(id, Arc::clone(&self.bound.name), self.bound.controller, peer);
-        connection.sasl = self.bound.protocol.has_sasl().then(SaslSession::default);
-        let connection = Arc::new(connection);
-        self.stats.accepted.add(1);
-        self.stats.open.add(1);
-        let used = slot.used();
-        let open = OpenConnection { _slot: slot, stats: Arc::clone(&self.stats) };
-        let (shared, security) = (Arc::clone(&self.shared), self.bound.security.clone());
-        let of_connection = Arc::clone(&self.stats);
-        let serving = async move {
-            if let Some(stream) = opening::open(&shared, stream, &connection, security.as_deref(), &of_connection).await
-            {
-                connection::serve(shared, stream, connection, of_connection, used).await;
-            }
-        };
-        let stats = Arc::clone(&self.stats);
-        self.shared.env.spawn(async move {
-            let _open = open;
-            if AssertUnwindSafe(serving).catch_unwind().await.is_err() {
-                stats.panicked.add(1);
-                tracing::error!(connection = id, %peer, "connection closed: unexpected error handling request");
-            }
-        });
-    }
-}
-
-/// Counts an open connection until it is dropped.
-struct OpenConnection {
-    _slot: ConnectionSlot,
-    stats: Arc<ListenerStats>,
-}
-
-impl Drop for OpenConnection {
-    fn drop(&mut self) {
-        self.stats.open.subtract(1);
-        self.stats.closed.add(1);
     }
 }

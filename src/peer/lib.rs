@@ -6,7 +6,7 @@
 //! therefore need a separate [`Peer`] each.
 //!
 //! Other modules:
-//! * `login` and `tokens`: SASL authentication and OAUTHBEARER tokens for outgoing connections.
+//! * `login`, `tokens` and `kerberos`: SASL authentication, OAUTHBEARER tokens and Kerberos tickets.
 //! * `web` and `kubernetes`: HTTP requests to identity providers, schema registries and the Kubernetes API.
 //!
 //! Invariants:
@@ -17,6 +17,7 @@
 //!
 //! Test suites in `compat-tests`: `cluster`, `restarts`, `chaos`, `upgrade`.
 
+pub mod kerberos;
 pub mod kubernetes;
 mod login;
 pub mod tokens;
@@ -36,7 +37,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use ottla_base::env::{BoxFuture, Duplex, Env};
-use ottla_security::listeners::OutgoingSecurity;
+use ottla_security::listeners::{OutgoingLogin, OutgoingSecurity, outgoing_login};
 use ottla_wire::frame::{FrameBuffer, FrameRefused, SIZE_BYTES};
 use ottla_wire::header::{self, RequestHead};
 use ottla_wire::{bridge, guard, schema};
@@ -155,9 +156,12 @@ impl Connector {
             if let Some(tls) = &self.security.tls {
                 stream = tls.connect(&address.host, stream).await?;
             }
-            let session = match (&self.signer, self.security.credentials()) {
+            let session = match (&self.signer, outgoing_login(&self.security)) {
                 (Some(signer), _) => login::log_in_signed(&mut *stream, &**signer, &address.host).await?,
-                (None, Some(credentials)) => login::log_in(&self.env, &mut *stream, &credentials).await?,
+                (None, Some(OutgoingLogin::Base(base))) => login::log_in(&self.env, &mut *stream, &base).await?,
+                (None, Some(OutgoingLogin::Kerberos(client))) => {
+                    login::log_in_with_kerberos(&self.env, &mut *stream, &client, &address.host).await?
+                }
                 (None, None) => None,
             };
             Ok((stream, session))

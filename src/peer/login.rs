@@ -2,6 +2,7 @@
 
 use std::fmt::Display;
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -9,9 +10,10 @@ use kafka_protocol::messages::{SaslAuthenticateRequest, SaslHandshakeRequest};
 use kafka_protocol::protocol::{Request, StrBytes};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
-use super::{LoginSigner, decode, encode, invalid_response, tokens};
+use super::{LoginSigner, decode, encode, invalid_response, kerberos, tokens};
 use ottla_base::env::{Duplex, Env};
 use ottla_security::bearer;
+use ottla_security::kerberos::{GSSAPI, KerberosClient, KerberosLogin};
 use ottla_security::listeners::{Credentials, Login};
 use ottla_security::sasl::SaslMechanism;
 use ottla_security::scram::ScramClient;
@@ -71,6 +73,22 @@ pub async fn log_in_signed(
         connection.token(bearer::ACKNOWLEDGED.to_vec()).await?;
         return Err(refused("the token was rejected"));
     }
+    Ok(connection.session())
+}
+
+/// The same with a Kerberos ticket for the broker at `host`.
+pub async fn log_in_with_kerberos(
+    env: &Env,
+    stream: &mut dyn Duplex,
+    client: &Arc<KerberosClient>,
+    host: &str,
+) -> io::Result<Option<Duration>> {
+    let mut connection = LoginConnection { stream, correlation_id: 0, session_ms: 0 };
+    connection.shake_hands(GSSAPI).await?;
+    let ticket = Box::pin(kerberos::service_ticket(env, client, host)).await.map_err(refused)?;
+    let login = KerberosLogin::new(&ticket, env.wall_ms()).map_err(refused)?;
+    let offer = connection.token(login.first_token.clone()).await.inspect_err(|_| kerberos::forget(client, host))?;
+    connection.token(login.last_token(&offer).map_err(refused)?).await?;
     Ok(connection.session())
 }
 

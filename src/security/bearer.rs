@@ -60,6 +60,10 @@ fn invalid(why: impl Into<String>) -> TokenRefusal {
     TokenRefusal { status: "invalid_token", why: why.into() }
 }
 
+fn time_ms(claims: &Value, name: &str) -> Option<i64> {
+    claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64)
+}
+
 /// A text, or the texts of a list, or the words of a text.
 fn words(claim: &Value) -> Vec<&str> {
     match claim {
@@ -89,6 +93,9 @@ impl TokenRules {
         match &self.keys {
             None if algorithm == "none" && signature.is_empty() => {}
             None => return Err(invalid("the token is signed, but no signing keys are configured")),
+            Some(keys) if keys.have_expired(now_ms) => {
+                return Err(invalid("the JWKS has not been fetched within oauth.jwks.expiry.seconds"));
+            }
             Some(keys) => {
                 let signed = &token[..token.len() - signature.len() - 1];
                 let signature = decoded(signature).ok_or_else(|| invalid("the token's signature is malformed"))?;
@@ -99,27 +106,20 @@ impl TokenRules {
     }
 
     fn check_claims(&self, claims: &Value, now_ms: i64) -> Result<TokenHolder, TokenRefusal> {
-        let time = |name: &str| claims[name].as_f64().map(|seconds| (seconds * 1000.0) as i64);
-        let expires_ms = time("exp").ok_or_else(|| invalid("the token has no valid exp claim"))?;
+        let expires_ms = time_ms(claims, "exp").ok_or_else(|| invalid("the token has no valid exp claim"))?;
         if now_ms >= expires_ms.saturating_add(self.skew_ms) {
             return Err(invalid("the token has expired"));
         }
-        if ["iat", "nbf"].iter().any(|name| !claims[name].is_null() && time(name).is_none_or(|millis| millis < 0)) {
-            return Err(invalid("the token's iat or nbf claim is malformed"));
-        }
-        // Kafka does not mind a provider whose clock is ahead.
-        let issued = time("iat").filter(|_| self.keys.is_none());
-        if [issued, time("nbf")].into_iter().flatten().any(|begin| begin > now_ms + self.skew_ms) {
-            return Err(invalid("the token is not valid yet"));
-        }
-        if self.keys.is_some() && time("iat").is_none() {
-            return Err(invalid("the token has no iat claim"));
+        // Strimzi's validator checks neither iat nor nbf.
+        let strimzi = self.keys.as_ref().and_then(|keys| keys.strimzi.as_ref());
+        if strimzi.is_none() {
+            self.check_start(claims, now_ms)?;
         }
         if self.issuer.is_some() && claims["iss"].as_str() != self.issuer.as_deref() {
             return Err(invalid("the token's issuer does not match the expected issuer"));
         }
         let audiences = match &claims["aud"] {
-            Value::String(audience) => vec![audience.as_str()],
+            Value::String(audience) if strimzi.is_none() => vec![audience.as_str()],
             list => words(list),
         };
         if !self.audiences.is_empty() && !audiences.iter().any(|one| self.audiences.iter().any(|wanted| wanted == one))
@@ -134,10 +134,29 @@ impl TokenRules {
             });
         }
         let user = claims[&self.subject_claim].as_str().map(trim).filter(|user| !user.is_empty());
-        let user = user.ok_or_else(|| invalid(format!("the token has no {} claim", self.subject_claim)))?.to_owned();
+        let user = match strimzi {
+            Some(strimzi) => strimzi.user(claims).map_err(invalid)?,
+            None => user.ok_or_else(|| invalid(format!("the token has no {} claim", self.subject_claim)))?.to_owned(),
+        };
         let groups =
             self.groups_claim.as_ref().map_or(Ok(Vec::new()), |claim| claim.groups(claims)).map_err(invalid)?;
         Ok(TokenHolder { user, groups, expires_ms })
+    }
+
+    fn check_start(&self, claims: &Value, now_ms: i64) -> Result<(), TokenRefusal> {
+        let time = |name: &str| time_ms(claims, name);
+        if ["iat", "nbf"].iter().any(|name| !claims[name].is_null() && time(name).is_none_or(|millis| millis < 0)) {
+            return Err(invalid("the token's iat or nbf claim is malformed"));
+        }
+        // Kafka does not mind a provider whose clock is ahead.
+        let issued = time("iat").filter(|_| self.keys.is_none());
+        if [issued, time("nbf")].into_iter().flatten().any(|begin| begin > now_ms + self.skew_ms) {
+            return Err(invalid("the token is not valid yet"));
+        }
+        if self.keys.is_some() && time("iat").is_none() {
+            return Err(invalid("the token has no iat claim"));
+        }
+        Ok(())
     }
 }
 
@@ -223,7 +242,7 @@ pub fn message(token: &str, extensions: &BTreeMap<String, String>) -> Vec<u8> {
 /// When a token says that it expires, in milliseconds since 1970. Nothing else of it is checked.
 pub fn expiry_ms(token: &str) -> Option<i64> {
     let claims: Value = serde_json::from_slice(&decoded(token.split('.').nth(1)?)?).ok()?;
-    claims["exp"].as_f64().map(|seconds| (seconds * 1000.0) as i64)
+    time_ms(&claims, "exp")
 }
 
 /// What a login in a browser tells the provider of the `verifier` that it will show later (PKCE, RFC 7636).

@@ -42,6 +42,10 @@ impl GroupsClaim {
         }
     }
 
+    pub(crate) fn value_in<'a>(&self, claims: &'a Value) -> Option<&'a Value> {
+        self.0.iter().try_fold(claims, |outer, name| outer.get(name))
+    }
+
     /// The groups in a token's claims; none if it lacks this claim. The error is for the log.
     pub fn groups(&self, claims: &Value) -> Result<Vec<String>, String> {
         let path = self.0.join(".");

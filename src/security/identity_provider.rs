@@ -16,6 +16,7 @@ use super::bearer::TokenRules;
 use super::groups_claim::GroupsClaim;
 use super::jaas::LoginEntry;
 use super::material::Surroundings;
+use super::strimzi::{self, StrimziOptions};
 use super::token_keys::TokenKeys;
 use super::web_access::WebAccess;
 use ottla_config::{BrokerSettings, ClassName, file_of_url};
@@ -91,6 +92,9 @@ pub(super) fn token_rules(
     entry: &LoginEntry,
     around: Surroundings<'_>,
 ) -> Result<TokenRules, String> {
+    if is_class(&settings.sasl_server_callback_handler_class, strimzi::VALIDATOR) {
+        return strimzi_token_rules(settings, &StrimziOptions::read(entry, around)?);
+    }
     if !is_class(&settings.sasl_server_callback_handler_class, VALIDATOR) {
         return unsigned_token_rules(settings, entry);
     }
@@ -129,6 +133,19 @@ pub(super) fn token_rules(
         audiences,
         issuer,
         skew_ms: i64::from(settings.sasl_oauthbearer_clock_skew_seconds) * 1000,
+    })
+}
+
+fn strimzi_token_rules(settings: &BrokerSettings, options: &StrimziOptions<'_>) -> Result<TokenRules, String> {
+    Ok(TokenRules {
+        keys: Some(TokenKeys::with(options.keys()?, Some(options.rules()?))),
+        subject_claim: "sub".into(),
+        groups_claim: groups_claim(settings)?,
+        scope_claim: "scope".into(),
+        required_scope: Vec::new(),
+        audiences: options.audiences()?,
+        issuer: options.issuer()?,
+        skew_ms: 0,
     })
 }
 
@@ -172,6 +189,7 @@ pub(super) fn token_source(
     let (claims, handler) = (unsigned_claims(entry)?, &settings.sasl_login_callback_handler_class);
     let asks_provider = is_class(handler, "OAuthBearerLoginCallbackHandler");
     let origin = match filled(&settings.sasl_oauthbearer_token_endpoint_url) {
+        _ if is_class(handler, strimzi::LOGIN_HANDLER) => StrimziOptions::read(entry, around)?.token_origin()?,
         _ if !asks_provider && !claims.is_empty() => TokenOrigin::Unsigned(claims),
         None if asks_provider => return Err(format!("{TOKEN_URL} is not set")),
         None => return Ok(None),
@@ -185,10 +203,8 @@ pub(super) fn token_source(
     };
     let mut extensions = BTreeMap::new();
     for (name, value) in entry.texts() {
-        let Some(key) = name.strip_prefix("extension_").or_else(|| name.strip_prefix("unsecuredLoginExtension_"))
-        else {
-            continue;
-        };
+        let of_kafka = name.strip_prefix("extension_").or_else(|| name.strip_prefix("unsecuredLoginExtension_"));
+        let Some(key) = of_kafka.or_else(|| strimzi::extension_name(&name)) else { continue };
         let is_key = !key.is_empty() && key != "auth" && key.chars().all(|letter| letter.is_ascii_alphabetic());
         if !is_key || !value.chars().all(|letter| letter.is_ascii_graphic() || letter.is_ascii_whitespace()) {
             return Err(format!("option {name} is not a valid SASL extension (RFC 7628)"));

@@ -29,8 +29,8 @@ impl LoginModule {
             "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule" => Ok(LoginModule::OAuthBearer),
             "com.sun.security.auth.module.Krb5LoginModule" => Ok(LoginModule::Kerberos),
             _ => Err(JaasError(format!(
-                "login module {class} is not supported, because Ottla cannot load Java classes. PlainLoginModule and \
-                 ScramLoginModule from org.apache.kafka.common.security are built in"
+                "login module {class} is not supported, because Ottla cannot load Java classes. PlainLoginModule, \
+                 ScramLoginModule, OAuthBearerLoginModule and Krb5LoginModule are built in"
             ))),
         }
     }

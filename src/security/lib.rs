@@ -3,18 +3,20 @@
 //! Main modules:
 //! * SASL: `plain`, `scram` and `bearer` implement the mechanisms, and `sasl` wraps them in one type. `jaas` parses
 //!   Kafka's JAAS configuration, and `delegation` derives the passwords of delegation tokens.
+//!   `kerberos` implements GSSAPI.
 //! * TLS: `stores` and `pem` read keys and certificates, `trust` validates them, and `tls` uses them. `names` extracts
 //!   the names in a certificate, which `mapping` maps to principals.
 //! * Settings: `listeners` resolves the security settings of each listener and outgoing connection. `material` covers
-//!   TLS, `logins` covers SASL, and `identity_provider` and `web_access` cover OAUTHBEARER.
+//!   TLS, `logins` covers SASL, and `identity_provider`, `strimzi` and `web_access` cover OAUTHBEARER.
 //! * Access control: `acl` defines ACLs, `roles` encodes roles as ACLs, and `groups_claim` locates the groups in a
 //!   token.
 //!
 //! Invariants:
-//! * The caller provides file contents, the time and the randomness for authentication.
+//! * The caller provides file contents, the time and the randomness for authentication. Kerberos keys and nonces
+//!   come from the system.
 //! * Secrets are compared in constant time and are never printed.
 //!
-//! Test suites in `compat-tests`: `smoke`, `security`, `secured-tools`.
+//! Test suites in `compat-tests`: `smoke`, `security`, `secured-tools`, `kerberos`, `strimzi`.
 
 pub mod acl;
 pub mod aws_iam;
@@ -24,6 +26,7 @@ mod der;
 pub mod groups_claim;
 pub mod identity_provider;
 pub mod jaas;
+pub mod kerberos;
 pub mod listeners;
 mod logins;
 mod mapping;
@@ -35,6 +38,7 @@ pub mod roles;
 pub mod sasl;
 pub mod scram;
 mod stores;
+mod strimzi;
 pub mod tls;
 pub mod token_keys;
 mod trust;

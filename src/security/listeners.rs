@@ -4,96 +4,32 @@
 //! the general ones. Invariants: only typed settings are read. A listener that cannot do what its settings ask for is
 //! refused, never weakened.
 
+mod outgoing;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use arc_swap::{ArcSwap, ArcSwapOption};
+use arc_swap::ArcSwap;
+use parking_lot::Mutex;
 
 use super::Secret;
-use super::identity_provider::{ClientProof, TokenOrigin};
+use super::kerberos::{KerberosAcceptor, KerberosExchange, ReplayCache, TicketSource};
 use super::logins::LoginReader;
-pub use super::logins::{Credentials, EnabledMechanism, Login};
-use super::material::{self, End, ReadFile, Surroundings};
-use super::tls::{AllowedChanges, ClientCertificates, TlsClient, TlsMaterial, TlsServer};
+pub use super::logins::{Credentials, EnabledMechanism, Login, OutgoingLogin};
+use super::material::{ReadFile, Surroundings, material_of};
+use super::tls::{AllowedChanges, TlsClient, TlsServer};
 use super::token_keys::TokenKeys;
-use ottla_config::{ClientSettings, Config, SecurityProtocol, trim};
+use ottla_config::{Config, SecurityProtocol, trim};
+use outgoing::credentials;
+pub use outgoing::{OutgoingSecurity, outgoing_login};
 
 /// What clients of one listener do to log in.
 #[derive(Clone, Default, Debug)]
 pub struct ListenerSecurity {
     /// `None` if connections are not encrypted.
     pub tls: Option<Arc<TlsServer>>,
-    /// In the order of `sasl.enabled.mechanisms`; none without SASL.
+    /// In the order of `sasl.enabled.mechanisms`, without GSSAPI; none without SASL.
     pub mechanisms: Vec<EnabledMechanism>,
-}
-
-/// Connections of this process to a listener of other nodes.
-#[derive(Clone, Debug, Default)]
-pub struct OutgoingSecurity {
-    /// The listener of the other nodes, whose settings count.
-    listener: String,
-    pub tls: Option<Arc<TlsClient>>,
-    /// The user and password of the start; see [`OutgoingSecurity::credentials`].
-    pub login: Option<Login>,
-    credentials: Arc<ArcSwapOption<Credentials>>,
-}
-
-impl OutgoingSecurity {
-    /// How a client connects whose settings are those of a listener.
-    pub fn of_client(
-        config: &Config,
-        listener: &str,
-        mechanism: &str,
-        read_file: ReadFile<'_>,
-    ) -> Result<OutgoingSecurity, String> {
-        let logins = LoginReader::new(Surroundings { java: config.java(), read_file });
-        OutgoingSecurity::of_node(config, listener, credentials(config, listener, mechanism, &logins)?, read_file)
-    }
-
-    /// How a command connects. The error names the setting.
-    pub fn of_command(client: &ClientSettings, read_file: ReadFile<'_>) -> Result<OutgoingSecurity, String> {
-        let around = Surroundings { java: &client.java, read_file };
-        let login = || LoginReader::new(around).of_client(&client.security, &client.mechanism);
-        let credentials = client.protocol.has_sasl().then(login).transpose()?;
-        let tls = || TlsClient::new(material::read(&client.security, End::Outgoing, around)?);
-        Ok(OutgoingSecurity::new("", client.protocol.has_tls().then(tls).transpose()?, credentials))
-    }
-
-    /// True if a login reads a token or an assertion from a file.
-    pub fn reads_files(&self) -> bool {
-        let Some(Credentials::Token(source)) = self.credentials().as_deref().cloned() else { return false };
-        match &source.origin {
-            TokenOrigin::Unsigned(_) => false,
-            TokenOrigin::File(_) => true,
-            TokenOrigin::Endpoint(endpoint) => matches!(endpoint.proof, ClientProof::AssertionFile(_)),
-        }
-    }
-
-    /// What a new connection logs in with; `None` without SASL.
-    pub fn credentials(&self) -> Option<Arc<Credentials>> {
-        self.credentials.load_full().or_else(|| self.login.clone().map(|login| Arc::new(Credentials::Password(login))))
-    }
-
-    fn of_node(
-        config: &Config,
-        listener: &str,
-        credentials: Option<Credentials>,
-        read_file: ReadFile<'_>,
-    ) -> Result<OutgoingSecurity, String> {
-        let tls = || TlsClient::new(material_of(config, listener, false, read_file)?);
-        let tls = config.protocol_of(listener).is_some_and(SecurityProtocol::has_tls).then(tls).transpose();
-        Ok(OutgoingSecurity::new(
-            listener,
-            tls.map_err(|why| format!("Connections to listener {listener}: {why}"))?,
-            credentials,
-        ))
-    }
-
-    fn new(listener: &str, tls: Option<TlsClient>, credentials: Option<Credentials>) -> OutgoingSecurity {
-        let login = if let Some(Credentials::Password(login)) = &credentials { Some(login.clone()) } else { None };
-        let credentials = Arc::new(ArcSwapOption::from_pointee(credentials));
-        OutgoingSecurity { listener: listener.to_owned(), tls: tls.map(Arc::new), login, credentials }
-    }
 }
 
 /// What `authorizer.class.name` and its settings ask for.
@@ -117,14 +53,30 @@ pub struct SecuritySettings {
     /// `None`: everything is allowed.
     pub authorizer: Option<AuthorizerSettings>,
     logins: Arc<ArcSwap<Logins>>,
+    replays: Arc<Mutex<ReplayCache>>,
+}
+
+/// The Kerberos settings of a listener; `None` if it does not offer GSSAPI.
+pub fn kerberos_acceptor(settings: &SecuritySettings, listener: &str) -> Option<Arc<KerberosAcceptor>> {
+    settings.logins.load().kerberos.get(listener).cloned()
+}
+
+/// Begins a GSSAPI login. All listeners share one replay cache.
+pub fn kerberos_exchange(
+    settings: &SecuritySettings,
+    acceptor: Arc<KerberosAcceptor>,
+    random: u64,
+) -> KerberosExchange {
+    KerberosExchange::new(acceptor, Arc::clone(&settings.replays), random)
 }
 
 /// Everything about SASL, which `kafka-configs` can change.
 #[derive(Default, Debug)]
 struct Logins {
     offered: BTreeMap<String, Arc<[EnabledMechanism]>>,
-    to_brokers: Option<Credentials>,
-    to_controllers: Option<Credentials>,
+    kerberos: BTreeMap<String, Arc<KerberosAcceptor>>,
+    to_brokers: Option<OutgoingLogin>,
+    to_controllers: Option<OutgoingLogin>,
     /// The dynamic settings that all this was read with.
     read_with: BTreeMap<String, Secret>,
 }
@@ -141,7 +93,7 @@ impl SecuritySettings {
             let mechanisms = logins.offered.get(name).map(|offered| offered.to_vec()).unwrap_or_default();
             listeners.insert(name.clone(), Arc::new(ListenerSecurity { tls, mechanisms }));
         }
-        let outgoing = |listener: Option<String>, credentials: &Option<Credentials>| match listener {
+        let outgoing = |listener: Option<String>, credentials: &Option<OutgoingLogin>| match listener {
             Some(listener) => OutgoingSecurity::of_node(config, &listener, credentials.clone(), read_file),
             None => Ok(OutgoingSecurity::default()),
         };
@@ -159,6 +111,7 @@ impl SecuritySettings {
             to_controllers,
             authorizer,
             logins: Arc::new(ArcSwap::from_pointee(logins)),
+            replays: Arc::default(),
         })
     }
 
@@ -208,7 +161,7 @@ impl SecuritySettings {
             }
         }
         for OutgoingSecurity { listener, tls, credentials, .. } in [&self.to_brokers, &self.to_controllers] {
-            if let Some(Credentials::Missing(why)) = credentials.load().as_deref() {
+            if let Some(why) = credentials.load().as_deref().and_then(OutgoingLogin::missing) {
                 warnings.push(format!(
                     "{why}. This node cannot authenticate its inter-broker connections, which it needs to form a \
                      cluster and to write to share groups' dead-letter topics"
@@ -265,6 +218,7 @@ impl SecuritySettings {
             Err(why) => changes.push(Err(format!("{what}: {why}"))),
         };
         note("login settings".into(), self.renew_logins(config, read_file));
+        note("Kerberos keys".into(), self.logins.load().reload_keytabs(read_file));
         let config = match config.with_stores_read_again() {
             Ok(config) => config,
             // What the start has read may be older than what is in use.
@@ -300,8 +254,10 @@ impl SecuritySettings {
             let Some(keys) = offered.token_rules.as_mut().and_then(|rules| Arc::make_mut(rules).keys.as_mut()) else {
                 continue;
             };
-            let same = fetched.iter().find(|one| one.url == keys.url);
-            *keys = same.cloned().ok_or("sasl.oauthbearer.jwks.endpoint.url cannot be changed without a restart")?;
+            let same = fetched.iter().find(|one| one.url == keys.url && one.strimzi == keys.strimzi);
+            let what =
+                if keys.strimzi.is_some() { "these oauth.* options" } else { "sasl.oauthbearer.jwks.endpoint.url" };
+            *keys = same.cloned().ok_or(format!("{what} cannot be changed without a restart"))?;
         }
         Ok(Some(logins))
     }
@@ -310,9 +266,10 @@ impl SecuritySettings {
 impl Logins {
     fn of(config: &Config, read_file: ReadFile<'_>) -> Result<Logins, String> {
         let reader = LoginReader::new(Surroundings { java: config.java(), read_file });
-        let mut offered = BTreeMap::new();
+        let (mut offered, mut kerberos) = (BTreeMap::new(), BTreeMap::new());
         for listener in config.listeners().iter().filter(|listener| listener.protocol.has_sasl()) {
             offered.insert(listener.name.clone(), reader.mechanisms(config, &listener.name)?.into());
+            kerberos.extend(reader.kerberos(config, &listener.name)?.map(|it| (listener.name.clone(), Arc::new(it))));
         }
         let of = |listener: Option<String>, mechanism: &str| match listener {
             Some(listener) => credentials(config, &listener, mechanism, &reader),
@@ -320,10 +277,22 @@ impl Logins {
         };
         Ok(Logins {
             offered,
+            kerberos,
             to_brokers: of(of_brokers(config), &config.broker().sasl_mechanism_inter_broker_protocol)?,
             to_controllers: of(of_controllers(config), &config.broker().sasl_mechanism_controller_protocol)?,
             read_with: dynamic_logins(config),
         })
+    }
+
+    /// Returns true if a key has changed. One file that cannot be read does not hold up the others.
+    fn reload_keytabs(&self, read_file: ReadFile<'_>) -> Result<bool, String> {
+        let of_clients = self.to_brokers.iter().chain(&self.to_controllers).filter_map(|login| {
+            let OutgoingLogin::Kerberos(client) = login else { return None };
+            if let TicketSource::Keytab(keytab) = &client.source { Some(keytab) } else { None }
+        });
+        let keytabs = self.kerberos.values().map(|acceptor| &acceptor.keytab).chain(of_clients);
+        let outcomes = Vec::from_iter(keytabs.map(|keytab| keytab.reload(read_file)));
+        outcomes.into_iter().try_fold(false, |has_changed, outcome| Ok(outcome? || has_changed))
     }
 }
 
@@ -339,40 +308,6 @@ fn of_brokers(config: &Config) -> Option<String> {
 /// The listener at which this node reaches controllers.
 fn of_controllers(config: &Config) -> Option<String> {
     config.broker().controller_listener_names.first().map(|name| name.to_uppercase())
-}
-
-/// How this node logs in to a listener. A node that is alone may do without, as in Kafka.
-fn credentials(
-    config: &Config,
-    listener: &str,
-    mechanism: &str,
-    reader: &LoginReader<'_>,
-) -> Result<Option<Credentials>, String> {
-    let has_sasl = config.protocol_of(listener).is_some_and(SecurityProtocol::has_sasl);
-    match has_sasl.then(|| reader.of_node(config, listener, mechanism)).transpose()? {
-        Some(Credentials::Missing(why)) if !config.is_alone() => Err(why),
-        found => Ok(found),
-    }
-}
-
-/// What the settings of a listener say about TLS, for the listener itself or for connections to it.
-fn material_of(
-    config: &Config,
-    listener: &str,
-    is_listening: bool,
-    read_file: ReadFile<'_>,
-) -> Result<TlsMaterial, String> {
-    let settings = config.on_listener(listener, None);
-    // Where clients log in by SASL, only the setting of the listener itself asks for certificates.
-    let has_sasl = config.protocol_of(listener).is_some_and(SecurityProtocol::has_sasl);
-    let end = match is_listening {
-        true if has_sasl && !config.is_set_on(listener, None, "ssl.client.auth") => {
-            End::Listener(ClientCertificates::None)
-        }
-        true => End::Listener(settings.ssl_client_auth),
-        false => End::Outgoing,
-    };
-    material::read(&settings, end, Surroundings { java: config.java(), read_file })
 }
 
 fn super_users(text: &str) -> BTreeSet<String> {

@@ -11,6 +11,8 @@ use super::Secret;
 use super::bearer::TokenRules;
 use super::identity_provider::{self, TokenSource};
 use super::jaas::{self, LoginEntry, LoginFile, LoginModule};
+use super::kerberos::settings::KerberosModule;
+use super::kerberos::{GSSAPI, KerberosAcceptor, KerberosClient};
 use super::material::Surroundings;
 use super::plain;
 use super::sasl::SaslMechanism;
@@ -56,6 +58,27 @@ pub enum Credentials {
     Missing(String),
 }
 
+/// [`Credentials`], which is exported, together with the mechanisms that were added later.
+#[derive(Clone, Debug)]
+pub enum OutgoingLogin {
+    Base(Arc<Credentials>),
+    Kerberos(Arc<KerberosClient>),
+}
+
+impl OutgoingLogin {
+    /// What the settings lack, if they are incomplete.
+    pub(super) fn missing(&self) -> Option<&str> {
+        let OutgoingLogin::Base(credentials) = self else { return None };
+        if let Credentials::Missing(why) = &**credentials { Some(why) } else { None }
+    }
+}
+
+impl From<Credentials> for OutgoingLogin {
+    fn from(credentials: Credentials) -> OutgoingLogin {
+        OutgoingLogin::Base(Arc::new(credentials))
+    }
+}
+
 /// Reads login settings, and the login file if they need it.
 pub struct LoginReader<'a> {
     around: Surroundings<'a>,
@@ -67,15 +90,18 @@ impl<'a> LoginReader<'a> {
         LoginReader { around, file: OnceCell::new() }
     }
 
-    /// What a listener offers, in the order of `sasl.enabled.mechanisms`.
+    /// What a listener offers besides GSSAPI, in the order of `sasl.enabled.mechanisms`.
     pub fn mechanisms(&self, config: &Config, listener: &str) -> Result<Vec<EnabledMechanism>, String> {
         let mut mechanisms = Vec::new();
-        for name in config.on_listener(listener, None).sasl_enabled_mechanisms {
+        let names = config.on_listener(listener, None).sasl_enabled_mechanisms;
+        if names.is_empty() {
+            return Err(format!("Listener {listener} uses SASL, but {ENABLED_MECHANISMS} is empty"));
+        }
+        for name in names.into_iter().filter(|name| name != GSSAPI) {
             let mechanism =
                 mechanism(&name).map_err(|why| format!("Listener {listener}: {ENABLED_MECHANISMS}: {why}"))?;
             let settings = config.on_listener(listener, Some(&name));
-            let entries = self.of_listener(config, listener, mechanism)?;
-            let entries = entries.ok_or_else(|| not_found(listener, mechanism))?;
+            let entries = self.of_listener(config, listener, &name)?;
             let handler = settings.sasl_server_callback_handler_class.as_ref().map_or("", |class| &class.0);
             // Kafka looks only at the handler of the mechanism itself.
             if !handler.is_empty() && !handles(handler, mechanism) && config.is_set_on(listener, Some(&name), HANDLER) {
@@ -86,56 +112,86 @@ impl<'a> LoginReader<'a> {
                 let entry = entries.iter().find(|entry| entry.module == LoginModule::OAuthBearer);
                 let rules = identity_provider::token_rules(
                     &settings,
-                    entry.ok_or_else(|| not_found(listener, mechanism))?,
+                    entry.ok_or_else(|| not_found(listener, &name))?,
                     self.around,
                 );
                 token_rules = Some(Arc::new(rules.map_err(|why| format!("Listener {listener}: {why}"))?));
             }
             // Of two entries with one user the first counts.
             let plain = entries.iter().rev().filter(|entry| entry.module == LoginModule::Plain);
-            let session_ms = u64::try_from(settings.connections_max_reauth_ms).ok().filter(|millis| *millis > 0);
             mechanisms.push(EnabledMechanism {
                 mechanism,
-                session_max: session_ms.map(Duration::from_millis),
+                session_max: session_max(&settings),
                 plain_users: Arc::new(plain.flat_map(LoginEntry::plain_users).collect()),
                 token_rules,
             });
         }
-        match mechanisms.is_empty() {
-            true => Err(format!("Listener {listener} uses SASL, but {ENABLED_MECHANISMS} is empty")),
-            false => Ok(mechanisms),
-        }
+        Ok(mechanisms)
+    }
+
+    /// The Kerberos settings of a listener; `None` if it does not offer GSSAPI.
+    pub fn kerberos(&self, config: &Config, listener: &str) -> Result<Option<KerberosAcceptor>, String> {
+        let names = config.on_listener(listener, None).sasl_enabled_mechanisms;
+        let Some(position) = names.iter().position(|name| name == GSSAPI) else { return Ok(None) };
+        let read = || {
+            let (entries, settings) =
+                (self.of_listener(config, listener, GSSAPI)?, config.on_listener(listener, Some(GSSAPI)));
+            let module = KerberosModule::find(&entries, self.around);
+            let acceptor = module.and_then(|it| it.acceptor(&settings, session_max(&settings), position));
+            acceptor.map_err(|why| format!("Listener {listener}: {why}"))
+        };
+        let is_default = !config.is_set(ENABLED_MECHANISMS) && !config.is_set_on(listener, None, ENABLED_MECHANISMS);
+        let hint = format!(". GSSAPI (Kerberos) is the default; to use another mechanism, set {ENABLED_MECHANISMS}");
+        read().map(Some).map_err(|why| if is_default { why + &hint } else { why })
     }
 
     /// How this node logs in to a listener of other nodes.
-    pub fn of_node(&self, config: &Config, listener: &str, mechanism_name: &str) -> Result<Credentials, String> {
+    pub fn of_node(&self, config: &Config, listener: &str, mechanism_name: &str) -> Result<OutgoingLogin, String> {
         let told = |why: String| {
             format!(
                 "Cannot authenticate to other nodes on listener {listener} with {mechanism_name} (set by \
                  sasl.mechanism.inter.broker.protocol or sasl.mechanism.controller.protocol): {why}"
             )
         };
-        let mechanism = mechanism(mechanism_name).map_err(told)?;
-        let entries = self.of_listener(config, listener, mechanism)?.ok_or_else(|| not_found(listener, mechanism))?;
         let settings = config.on_listener(listener, Some(mechanism_name));
-        Ok(match self.credentials(&settings, mechanism, &entries).map_err(told)? {
-            Credentials::Missing(why) => Credentials::Missing(told(why)),
-            found => found,
+        let login = if mechanism_name == GSSAPI {
+            // A node that is alone needs no KDC, so an error is fatal only where `Missing` is.
+            let entries = self.of_listener(config, listener, GSSAPI)?;
+            match KerberosModule::find(&entries, self.around).map_err(told)?.client(&settings, true) {
+                Ok(client) => return Ok(OutgoingLogin::Kerberos(Arc::new(client))),
+                Err(why) => Credentials::Missing(why),
+            }
+        } else {
+            let mechanism = mechanism(mechanism_name).map_err(told)?;
+            self.credentials(&settings, mechanism, &self.of_listener(config, listener, mechanism_name)?)
+                .map_err(told)?
+        };
+        Ok(match login {
+            Credentials::Missing(why) => Credentials::Missing(told(why)).into(),
+            found => found.into(),
         })
     }
 
     /// How a command logs in.
-    pub fn of_client(&self, settings: &BrokerSettings, mechanism_name: &str) -> Result<Credentials, String> {
-        let mechanism = mechanism(mechanism_name).map_err(|why| format!("sasl.mechanism: {why}"))?;
+    pub fn of_client(&self, settings: &BrokerSettings, mechanism_name: &str) -> Result<OutgoingLogin, String> {
+        let mechanism = (mechanism_name != GSSAPI).then(|| mechanism(mechanism_name)).transpose();
+        let mechanism = mechanism.map_err(|why| format!("sasl.mechanism: {why}"))?;
         let entries = match &settings.sasl_jaas_config {
             Some(text) => vec![jaas::entry(text.reveal()).map_err(|why| format!("{JAAS_CONFIG}: {why}"))?],
             None => self.section(&["KafkaClient"])?.ok_or_else(|| {
-                format!("no JAAS configuration found: set {JAAS_CONFIG}, or add a KafkaClient section to {THE_FILE}")
+                format!(
+                    "no JAAS configuration found for {mechanism_name}: set {JAAS_CONFIG}, or add a KafkaClient section \
+                     to {THE_FILE}"
+                )
             })?,
+        };
+        let Some(mechanism) = mechanism else {
+            let module = KerberosModule::find(&entries, self.around).map_err(|why| format!("sasl.mechanism: {why}"))?;
+            return Ok(OutgoingLogin::Kerberos(Arc::new(module.client(settings, false)?)));
         };
         match self.credentials(settings, mechanism, &entries)? {
             Credentials::Missing(why) => Err(why),
-            found => Ok(found),
+            found => Ok(found.into()),
         }
     }
 
@@ -179,20 +235,17 @@ impl<'a> LoginReader<'a> {
 
     /// The login modules of a mechanism on a listener: that of the settings, else those of the file, which serve all
     /// mechanisms.
-    fn of_listener(
-        &self,
-        config: &Config,
-        listener: &str,
-        mechanism: SaslMechanism,
-    ) -> Result<Option<Vec<LoginEntry>>, String> {
-        let is_own = config.is_set_on(listener, Some(mechanism.name()), JAAS_CONFIG);
-        match config.on_listener(listener, Some(mechanism.name())).sasl_jaas_config.filter(|_| is_own) {
+    fn of_listener(&self, config: &Config, listener: &str, mechanism: &str) -> Result<Vec<LoginEntry>, String> {
+        let is_own = config.is_set_on(listener, Some(mechanism), JAAS_CONFIG);
+        match config.on_listener(listener, Some(mechanism)).sasl_jaas_config.filter(|_| is_own) {
             Some(text) => {
                 let entry =
                     jaas::entry(text.reveal()).map_err(|why| format!("{}: {why}", jaas_key(listener, mechanism)))?;
-                Ok(Some(vec![entry]))
+                Ok(vec![entry])
             }
-            None => self.section(&[&format!("{}.KafkaServer", listener.to_lowercase()), "KafkaServer"]),
+            None => self
+                .section(&[&format!("{}.KafkaServer", listener.to_lowercase()), "KafkaServer"])?
+                .ok_or_else(|| not_found(listener, mechanism)),
         }
     }
 
@@ -211,11 +264,15 @@ impl<'a> LoginReader<'a> {
 
 const THE_FILE: &str = "the JAAS file (-Djava.security.auth.login.config in KAFKA_OPTS)";
 
-fn jaas_key(listener: &str, mechanism: SaslMechanism) -> String {
+fn session_max(settings: &BrokerSettings) -> Option<Duration> {
+    u64::try_from(settings.connections_max_reauth_ms).ok().filter(|millis| *millis > 0).map(Duration::from_millis)
+}
+
+fn jaas_key(listener: &str, mechanism: &str) -> String {
     format!("listener.name.{listener}.{mechanism}.{JAAS_CONFIG}").to_lowercase()
 }
 
-fn not_found(listener: &str, mechanism: SaslMechanism) -> String {
+fn not_found(listener: &str, mechanism: &str) -> String {
     format!(
         "Listener {listener} enables {mechanism}, but has no JAAS configuration for that mechanism. Set {}, or add the \
          login module to the KafkaServer section of {THE_FILE}",
@@ -228,7 +285,7 @@ fn handles(class: &str, mechanism: SaslMechanism) -> bool {
     class.contains(match mechanism {
         SaslMechanism::Plain => ".plain.",
         SaslMechanism::Scram(_) => ".scram.",
-        SaslMechanism::OAuthBearer => ".oauthbearer.",
+        SaslMechanism::OAuthBearer => ".oauth",
     })
 }
 
@@ -236,9 +293,6 @@ fn handles(class: &str, mechanism: SaslMechanism) -> bool {
 fn mechanism(name: &str) -> Result<SaslMechanism, String> {
     SaslMechanism::named(name).ok_or_else(|| {
         let built_in = SaslMechanism::ALL.map(SaslMechanism::name).join(", ");
-        match name {
-            "GSSAPI" => format!("the default mechanism, GSSAPI (Kerberos), is not supported; use one of {built_in}"),
-            _ => format!("{name} is not supported; use one of {built_in}"),
-        }
+        format!("{name} is not supported; use one of {built_in}, {GSSAPI}")
     })
 }

@@ -81,7 +81,7 @@ fn rule(text: &str) -> Result<(MappingRule, &str), String> {
     };
     let pattern = JavaPattern::new(pattern).map_err(|why| format!("invalid pattern: {why}"))?;
     let replacement =
-        replacement(written, &pattern).ok_or("a `$` in the replacement refers to an unknown capture group")?;
+        replacement(written, &pattern, true).ok_or("a `$` in the replacement refers to an unknown capture group")?;
     Ok((MappingRule::Pattern { pattern: Box::new(pattern), replacement, letters }, left))
 }
 
@@ -95,16 +95,16 @@ fn until_slash(text: &str) -> Option<(&str, &str)> {
     })
 }
 
-/// Reads `$1`, `${name}` and escapes. Kafka takes the number of a group that is missing for letters, unless the pattern
-/// has no group at all.
-fn replacement(text: &str, pattern: &JavaPattern) -> Option<Vec<Replacement>> {
+/// Reads `$1`, `${name}` and escapes. If `is_lenient`, as in Kafka's rules for certificates, the number of a missing
+/// group is literal text, unless the pattern has no group at all.
+pub(super) fn replacement(text: &str, pattern: &JavaPattern, is_lenient: bool) -> Option<Vec<Replacement>> {
     let (mut parts, mut letters) = (Vec::new(), text.chars().peekable());
     let digit = |letter: Option<&char>| letter?.to_digit(10).map(|digit| digit as usize);
     while let Some(letter) = letters.next() {
         parts.push(match (letter, digit(letters.peek())) {
             ('\\', _) => Replacement::Letter(letters.next()?),
             ('$', Some(first)) if first > pattern.groups() => {
-                (pattern.groups() > 0).then_some(Replacement::Letter('$'))?
+                (is_lenient && pattern.groups() > 0).then_some(Replacement::Letter('$'))?
             }
             ('$', Some(_)) => {
                 let mut group = 0;

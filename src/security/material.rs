@@ -11,7 +11,7 @@ use super::Secret;
 use super::mapping::PrincipalMapping;
 use super::stores::{self, StorePasswords, TlsIdentity};
 use super::tls::{ClientCertificates, TlsMaterial, fingerprint};
-use ottla_config::{BrokerSettings, JavaOptions, Password, file_of_url, parse_properties};
+use ottla_config::{BrokerSettings, Config, JavaOptions, Password, SecurityProtocol, file_of_url, parse_properties};
 
 /// Reads a file by its path.
 pub type ReadFile<'a> = &'a dyn Fn(&str) -> io::Result<Vec<u8>>;
@@ -32,6 +32,26 @@ pub enum End {
 
 const LOCATION: &str = "ssl.truststore.location";
 const INLINE: &str = "ssl.truststore.certificates";
+
+/// What the settings of a listener say about TLS, for the listener itself or for connections to it.
+pub fn material_of(
+    config: &Config,
+    listener: &str,
+    is_listening: bool,
+    read_file: ReadFile<'_>,
+) -> Result<TlsMaterial, String> {
+    let settings = config.on_listener(listener, None);
+    // Where clients log in by SASL, only the setting of the listener itself asks for certificates.
+    let has_sasl = config.protocol_of(listener).is_some_and(SecurityProtocol::has_sasl);
+    let end = match is_listening {
+        true if has_sasl && !config.is_set_on(listener, None, "ssl.client.auth") => {
+            End::Listener(ClientCertificates::None)
+        }
+        true => End::Listener(settings.ssl_client_auth),
+        false => End::Outgoing,
+    };
+    read(&settings, end, Surroundings { java: config.java(), read_file })
+}
 
 /// Everything about TLS for one end. The error names the setting.
 pub fn read(settings: &BrokerSettings, end: End, around: Surroundings<'_>) -> Result<TlsMaterial, String> {

@@ -280,14 +280,17 @@ impl TlsServer {
         mut stream: Box<dyn Duplex>,
     ) -> Result<Option<EncryptedConnection>, String> {
         // An alert would look like a frame of hundreds of megabytes to a client without TLS.
-        let mut first = [0];
-        match (stream.read(&mut first).await, first[0]) {
-            (Ok(1), HANDSHAKE) => {}
-            (Ok(0) | Err(_), _) | (_, b'\r' | b'\n') => return Ok(None),
+        let mut first = [0; 4];
+        let count = stream.read(&mut first).await.unwrap_or(0);
+        let first = &first[..count];
+        match (first.first(), ottla_config::unexpected_proxy_header(first)) {
+            (Some(&HANDSHAKE), _) => {}
+            (_, Some(why)) => return Err(why),
+            (None | Some(b'\r' | b'\n'), _) => return Ok(None),
             _ => return Err("the client is not using TLS: it may be configured for PLAINTEXT".into()),
         }
         let in_use = self.0.load_full();
-        in_use.accept(Arc::clone(&in_use.config), RecordStream::new(&first, stream)).await.map(Some)
+        in_use.accept(Arc::clone(&in_use.config), RecordStream::new(first, stream)).await.map(Some)
     }
 
     /// As [`TlsServer::accept`], but the caller decides what a client without a certificate may do.

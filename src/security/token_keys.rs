@@ -4,6 +4,7 @@
 //! secret is refused.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
@@ -17,6 +18,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD as BASE64_URL;
 use serde_json::Value;
 use tokio::sync::Notify;
 
+use super::strimzi::StrimziRules;
 use super::web_access::WebAccess;
 
 /// One public key.
@@ -50,6 +52,19 @@ pub struct TokenKeys {
     pub refresh: Duration,
     /// Told when a token is signed by a key that is not there.
     pub missed: Notify,
+    /// Set if the listener uses Strimzi's validator. [`super::bearer::TokenRules`] is exported, and cannot hold it.
+    pub(crate) strimzi: Option<StrimziRules>,
+    fetched_ms: AtomicI64,
+}
+
+/// The rules of Strimzi's validator, if the keys belong to one.
+pub fn strimzi_rules(keys: &TokenKeys) -> Option<&StrimziRules> {
+    keys.strimzi.as_ref()
+}
+
+/// Records that the keys were fetched.
+pub fn note_fetch(keys: &TokenKeys, now_ms: i64) {
+    keys.fetched_ms.store(now_ms, Ordering::Relaxed);
 }
 
 /// The bytes of a text in base64 for addresses.
@@ -64,7 +79,20 @@ impl TokenKeys {
 
     /// No keys yet; they are fetched this way, and this often.
     pub fn at(url: String, access: WebAccess, refresh: Duration) -> Arc<TokenKeys> {
-        Arc::new(TokenKeys { url, keys: ArcSwap::default(), access, refresh, missed: Notify::new() })
+        TokenKeys::with((url, access, refresh), None)
+    }
+
+    pub(crate) fn with(
+        (url, access, refresh): (String, WebAccess, Duration),
+        strimzi: Option<StrimziRules>,
+    ) -> Arc<TokenKeys> {
+        let (keys, missed, fetched_ms) = (ArcSwap::default(), Notify::new(), AtomicI64::new(0));
+        Arc::new(TokenKeys { url, keys, access, refresh, missed, strimzi, fetched_ms })
+    }
+
+    /// True if the last fetch is longer ago than Strimzi's validator allows.
+    pub(crate) fn have_expired(&self, now_ms: i64) -> bool {
+        self.strimzi.as_ref().is_some_and(|it| now_ms - self.fetched_ms.load(Ordering::Relaxed) > it.keys_expiry_ms)
     }
 
     /// Takes the keys of a JWKS document in place of those before; how many there are.
@@ -72,11 +100,17 @@ impl TokenKeys {
         let document: Value = serde_json::from_slice(document).map_err(|why| format!("invalid JSON: {why}"))?;
         let keys = document["keys"].as_array().ok_or("the JWKS has no keys array")?;
         // Keys of other kinds are for other purposes.
-        let keys: Vec<TokenKey> = keys.iter().filter_map(key).collect();
+        let is_for_signing = |json: &&Value| match &self.strimzi {
+            Some(strimzi) => json["kty"] != "OKP" && (strimzi.ignores_key_use || json["use"] == "sig"),
+            None => json["use"].as_str().is_none_or(|purpose| purpose == "sig"),
+        };
+        let keys: Vec<TokenKey> = keys.iter().filter(is_for_signing).filter_map(key).collect();
         let count = keys.len();
         // A provider that has withdrawn all its keys has withdrawn those before, too.
         self.keys.store(Arc::new(keys));
-        if count == 0 {
+        if count == 0 && self.strimzi.is_some() {
+            Err("the JWKS has no RSA or EC public key with use=sig; see oauth.jwks.ignore.key.use".into())
+        } else if count == 0 {
             Err("the JWKS has no RSA, EC or Ed25519 public key; symmetric keys (oct) are not supported".into())
         } else {
             Ok(count)
@@ -86,7 +120,7 @@ impl TokenKeys {
     /// Checks that a key of the provider has signed `message` by `algorithm`; the error is for the log.
     pub fn verify(&self, algorithm: &str, id: Option<&str>, message: &[u8], signature: &[u8]) -> Result<(), String> {
         let keys = self.keys.load();
-        let of_id = |key: &&TokenKey| id.is_none() || key.id.as_deref() == id;
+        let of_id = |key: &&TokenKey| (id.is_none() && self.strimzi.is_none()) || key.id.as_deref() == id;
         let mut candidates = keys.iter().filter(of_id).peekable();
         if candidates.peek().is_none() {
             self.missed.notify_one();
@@ -108,9 +142,6 @@ fn key(json: &Value) -> Option<TokenKey> {
     // Providers also write the other alphabet of base64, and numbers with a zero in front or without one.
     let bytes = |name: &str| decoded(&text(name)?.replace('+', "-").replace('/', "_").replace(['\r', '\n'], ""));
     let number = |name: &str| Some(bytes(name)?.into_iter().skip_while(|byte| *byte == 0).collect::<Vec<u8>>());
-    if text("use").is_some_and(|purpose| purpose != "sig") {
-        return None;
-    }
     let material = match text("kty")? {
         "RSA" => KeyMaterial::Rsa { modulus: number("n")?, exponent: number("e")? },
         "EC" => {

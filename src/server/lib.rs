@@ -338,6 +338,7 @@ fn serve(services: &Arc<Services>, listeners: Listeners, settings: watch::Receiv
     let (limits, quotas) = (limits_of(&services.config.load()), services.quotas.clone());
     let limits = NetworkLimits { in_flight_bytes_max: services.env.memory().shares().request_bytes, ..limits };
     let listeners = listeners.secured(&services.logins.settings.listeners).reporting_to(&services.refusals);
+    let listeners = listeners.behind_proxies(&services.config.load());
     let network = listeners.serve(limits, quotas, dispatch_to(services.clone()));
     security::follow(services, settings.clone());
     spawn_vital(&services.env, "connection limits", limit(network.clone(), settings));

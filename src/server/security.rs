@@ -13,8 +13,9 @@ use ottla_api::Services;
 use ottla_base::env::{BoxFuture, Env, spawn_vital};
 use ottla_config::Config;
 use ottla_encryption::RootKeys;
-use ottla_peer::tokens;
-use ottla_security::listeners::{Credentials, SecuritySettings};
+use ottla_peer::{kerberos, tokens};
+use ottla_security::listeners::{Credentials, OutgoingLogin, SecuritySettings, outgoing_login};
+use ottla_security::token_keys::strimzi_rules;
 
 /// The interval at which the files are checked for changes.
 const PAUSE: Duration = Duration::from_secs(10);
@@ -30,15 +31,26 @@ pub async fn check_security(env: &Env, config: &Config) -> Result<Vec<String>, S
 /// Reads stores and login files, and asks identity providers for their keys and for this node's first token.
 pub(super) fn open<'a>(env: &'a Env, config: &'a Config) -> BoxFuture<'a, Result<SecuritySettings, String>> {
     Box::pin(async move {
-        let config = config.clone();
+        let (is_alone, config) = (config.is_alone(), config.clone());
         let security = env.blocking(move || SecuritySettings::of(&config, &|path: &str| std::fs::read(path))).await?;
         for keys in security.token_keys() {
-            let count = token_keys::renew(env, &keys).await?;
-            tracing::info!(count, url = keys.url, "loaded JWKS from the identity provider");
+            match token_keys::renew(env, &keys).await {
+                Ok(count) => tracing::info!(count, url = keys.url, "loaded JWKS from the identity provider"),
+                Err(why) if strimzi_rules(&keys).is_none_or(|rules| rules.fails_fast) => return Err(why),
+                Err(why) => {
+                    tracing::warn!("all tokens are rejected until the JWKS can be fetched: {why}");
+                    keys.missed.notify_one();
+                }
+            }
         }
         for outgoing in [&security.to_brokers, &security.to_controllers] {
             if let Some(Credentials::Token(source)) = outgoing.credentials().as_deref() {
                 tokens::token(env, source).await?;
+            }
+            if let Some(OutgoingLogin::Kerberos(client)) = outgoing_login(outgoing).filter(|_| !is_alone) {
+                kerberos::check_credentials(env, &client)
+                    .await
+                    .map_err(|why| format!("Kerberos login failed: {why}"))?;
             }
         }
         Ok(security)
@@ -77,6 +89,7 @@ pub(super) async fn renew(services: &Services) {
     for change in services.env.blocking(renew).await {
         match change {
             Ok(what) if what == "login settings" => tracing::info!("SASL settings reloaded"),
+            Ok(what) if what == "Kerberos keys" => tracing::info!("Kerberos keytab reloaded"),
             Ok(what) => tracing::info!("TLS certificates reloaded: {what}"),
             Err(why) => {
                 tracing::error!("cannot reload TLS certificates or SASL settings, keeping the previous ones: {why}")

@@ -119,7 +119,7 @@ def test_kafka_3_9_secured(work: Path) -> None:
         found = findings(kafka.secured_bootstrap, "--source-config", login)
         assert found["scram-users"] == {"mover": ["SCRAM-SHA-256"], "shop": ["SCRAM-SHA-256"]}, found
         assert found["delegation-tokens"] == {"owners": ["User:mover"]}, found
-        assert "super-users" in found and not {"denied", "unchecked", "only-kerberos"} & set(found), found
+        assert "super-users" in found and not {"denied", "unchecked", "kerberos"} & set(found), found
         assert "s3cret-key" not in migrate(0, "check", login)
 
         found = findings(login, "--target", target, "--topics", "open")

@@ -34,7 +34,12 @@ impl Connection {
     pub fn note_refused_frame(&self, refusals: &Refusals, size: i32, bytes_max: usize, api_key: Option<i16>) {
         let (principal, is_open) = (self.principal(), self.is_open());
         let [bytes, most] = [grouped(size), grouped(bytes_max as u64)];
+        let proxied = ottla_config::unexpected_proxy_header(&size.to_be_bytes());
         let (error, reason) = match size.to_be_bytes() {
+            _ if proxied.is_some() => (
+                "WRONG_PROTOCOL",
+                format!("Listener {} closed a connection: {}", self.listener, proxied.unwrap_or_default()),
+            ),
             [0x16, 3, ..] => {
                 ("WRONG_PROTOCOL", format!("The client uses TLS, but listener {} does not", self.listener))
             }

@@ -53,7 +53,8 @@ impl FormattedUsers {
         let offered = services.logins.settings.mechanisms(listener)?;
         let names = offered.iter().map(|offered| offered.mechanism.name());
         let scram: Vec<&str> = names.filter(|name| name.starts_with("SCRAM-")).collect();
-        let is_needed = !scram.is_empty() && (self.were_given || scram.len() == offered.len());
+        let is_only = scram.len() == offered.len() && !services.logins.offers_kerberos(listener);
+        let is_needed = !scram.is_empty() && (self.were_given || is_only);
         let has_users = || {
             image.scram_credentials.iter().any(|(_, mechanism, _)| scram.contains(&mechanism.name()))
                 || image.delegation_tokens.iter().next().is_some()

@@ -112,7 +112,7 @@ fn a_login_file_serves_every_listener() {
 #[test]
 fn what_cannot_be_done_is_refused() {
     let refused = |more: &[(&str, &str)]| read(&[&SASL[..], more].concat(), None).unwrap_err();
-    assert!(refused(&[]).contains("sasl.enabled.mechanisms: the default mechanism, GSSAPI (Kerberos)"));
+    assert!(refused(&[]).contains("GSSAPI (Kerberos) is the default; to use another mechanism, set sasl.enabled"));
     assert!(refused(&[("sasl.enabled.mechanisms", "OTHER")]).contains("OTHER is not supported"));
     let mistaken = [("sasl.mechanism.inter.broker.protocol", "PLAINTEXT"), ("sasl.enabled.mechanisms", "PLAIN")];
     assert!(read(&mistaken, None).is_ok(), "it is not used");

@@ -44,11 +44,8 @@ rules! {
          OFFSET.";
     SECURITY_PLUGIN Blocker "security-plugin"
         "Authentication or authorization uses Java plugins, which Ottla cannot run",
-        "Authenticate with PLAIN, SCRAM, OAUTHBEARER or client certificates instead. Use ACLs for authorization, and \
-         ssl.principal.mapping.rules to map certificates to principals.";
-    ONLY_KERBEROS Blocker "only-kerberos" "Kerberos is the only SASL mechanism enabled on the source, and Ottla does \
-        not support Kerberos",
-        "Enable SCRAM or OAUTHBEARER on the source and switch the clients to that mechanism before you migrate.";
+        "Authenticate with PLAIN, SCRAM, OAUTHBEARER, Kerberos or client certificates instead. Use ACLs for \
+         authorization, and ssl.principal.mapping.rules to map certificates to principals.";
     CLASH Blocker "topic-clash" "The target already has topics with these names, and they are not copies of the \
         source's topics",
         "Delete these topics on the target, or skip them with --exclude.";
@@ -81,8 +78,8 @@ rules! {
         "Set delegation.token.secret.key on the target and have the owners create new tokens there.";
     SUPER_USERS Task "super-users" "Super users are defined by a broker setting, not by ACLs, and are not migrated",
         "Copy super.users from the source's server.properties to the target's.";
-    KERBEROS Task "kerberos" "Some clients may authenticate with Kerberos, which Ottla does not support",
-        "Switch Kerberos clients to another SASL mechanism before you migrate.";
+    KERBEROS Task "kerberos" "Some clients may authenticate with Kerberos, and keytabs are not migrated",
+        "Give each new broker a principal for its host name, and a keytab with AES keys. RC4 is not supported.";
     PLUGIN Task "plugin" "The brokers use Java plugins, which Ottla cannot run",
         "Omit the plugin settings on the target. Check whether ACLs, quotas or the /metrics endpoint can replace the \
          plugins.";

@@ -4,8 +4,8 @@
 
 use super::report::MoveReport;
 use super::rules::{
-    BROKER_SETTINGS, FUTURE_TIMESTAMPS, FindingRule, INHERITED, KERBEROS, LEFT_OUT, NO_EFFECT, OLD_FORMATS,
-    ONLY_KERBEROS, PLUGIN, REFUSED_VALUE, SECURITY_PLUGIN, SUPER_USERS, TIERED,
+    BROKER_SETTINGS, FUTURE_TIMESTAMPS, FindingRule, INHERITED, KERBEROS, LEFT_OUT, NO_EFFECT, OLD_FORMATS, PLUGIN,
+    REFUSED_VALUE, SECURITY_PLUGIN, SUPER_USERS, TIERED,
 };
 use ottla_admin::mirror_settings::{is_of_the_cluster, is_of_the_source};
 use ottla_client::{ConfigDescription, ConfigSource, ConfigValue};
@@ -62,10 +62,8 @@ pub(super) fn judge_broker(
     if mechanisms.is_empty() && has_sasl_listener(settings) {
         mechanisms.push("GSSAPI");
     }
-    match mechanisms.iter().filter(|mechanism| mechanism.trim() == "GSSAPI").count() {
-        0 => {}
-        all if all == mechanisms.len() => report.find_at(ONLY_KERBEROS, "GSSAPI", broker),
-        _ => report.find_at(KERBEROS, "GSSAPI", broker),
+    if mechanisms.iter().any(|mechanism| mechanism.trim() == "GSSAPI") {
+        report.find_at(KERBEROS, "GSSAPI", broker);
     }
 }
 
@@ -192,13 +190,13 @@ mod tests {
             ("vendor.classic.mode log.flush.interval.ms=5", "", "no-effect"),
             ("remote.log.storage.system.enable=true", "", "tiered-storage"),
             ("listeners=IN://:1 listener.security.protocol.map=IN:SSL,SASL_SSL:SASL_SSL", "", ""),
-            (sasl, "", "only-kerberos"),
+            (sasl, "", "kerberos"),
             ("sasl.enabled.mechanisms=PLAIN,GSSAPI", "", "broker-settings kerberos"),
         ] {
             let mut report = MoveReport::default();
             judge_broker(&mut report, "1", &settings(text, Static), &settings(of_target, Static));
             assert_eq!(Vec::from_iter(report.findings.iter().map(|it| it.rule.code)).join(" "), expected, "{text}");
-            assert_eq!(report.is_blocked(), ["security-plugin", "only-kerberos"].contains(&expected), "{text}");
+            assert_eq!(report.is_blocked(), expected == "security-plugin", "{text}");
         }
     }
 }

@@ -1,0 +1,149 @@
+//! Obtains Kerberos tickets from the KDC over TCP, and keeps each until it is due for renewal.
+//!
+//! Invariants: one task at a time talks to the KDC. While the KDC is unavailable, a ticket that has not expired stays
+//! in use.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+
+use ottla_base::env::Env;
+use ottla_security::kerberos::{
+    InitialResponse, KerberosClient, KerberosName, KerberosTicket, Keytab, TicketSource, cached_ticket,
+};
+
+const KDC_TIMEOUT: Duration = Duration::from_secs(3);
+/// Tickets of Active Directory list the user's groups, and are limited to 64 KB.
+const RESPONSE_BYTES_MAX: u32 = 256 << 10;
+/// The pause after a failure, so that a wrong key does not flood the KDC.
+const FAILURE_PAUSE: Duration = Duration::from_millis(500);
+
+/// A ticket for the broker at `host`. The error is a sentence for the operator.
+pub(super) async fn service_ticket(
+    env: &Env,
+    client: &Arc<KerberosClient>,
+    host: &str,
+) -> Result<Arc<KerberosTicket>, String> {
+    let service = client.service_at(host)?;
+    let held = client.tickets.lock().get(&service).filter(|ticket| env.wall_ms() < ticket.end_ms).cloned();
+    if let Some(ticket) = &held
+        && (env.wall_ms() < ticket.renew_ms || client.turn.available_permits() == 0)
+    {
+        return Ok(Arc::clone(ticket));
+    }
+    // A task of its own, because a connection may time out before the second KDC is tried.
+    let renewal = env.spawn(renew(env.clone(), Arc::clone(client), service));
+    match held {
+        Some(ticket) => Ok(ticket),
+        None => renewal.await.map_err(|why| why.to_string())?,
+    }
+}
+
+/// Discards the ticket that a broker has rejected, since the broker's key may have changed.
+pub(super) fn forget(client: &KerberosClient, host: &str) {
+    if let Ok(service) = client.service_at(host) {
+        client.tickets.lock().remove(&service);
+    }
+}
+
+/// Checks that the KDC accepts the client's credentials.
+pub async fn check_credentials(env: &Env, client: &KerberosClient) -> Result<(), String> {
+    granting_ticket(env, client).await.map(drop)
+}
+
+async fn renew(env: Env, client: Arc<KerberosClient>, service: KerberosName) -> Result<Arc<KerberosTicket>, String> {
+    let Ok(_turn) = env.timeout(KDC_TIMEOUT * 4, client.turn.acquire()).await.ok_or("the KDC is not responding")?
+    else {
+        return Err("this node is shutting down".into());
+    };
+    if let Some(ticket) = fresh(&env, &client, &service) {
+        return Ok(ticket);
+    }
+    let fetched = async {
+        let granting = granting_ticket(&env, &client).await?;
+        let exchange = client.service_request(&granting, service.clone(), env.wall_ms());
+        exchange.service_response(&granting, &send(&env, &client, &exchange.request).await?)
+    };
+    match fetched.await {
+        Ok(ticket) => Ok(keep(&env, &client, service, ticket)),
+        Err(why) => {
+            let why = format!("cannot obtain a Kerberos ticket for {service}: {why}");
+            tracing::warn!("{why}");
+            client.tickets.lock().remove(&client.ticket_granting_service());
+            env.sleep(FAILURE_PAUSE).await;
+            Err(why)
+        }
+    }
+}
+
+async fn granting_ticket(env: &Env, client: &KerberosClient) -> Result<Arc<KerberosTicket>, String> {
+    let service = client.ticket_granting_service();
+    if let Some(ticket) = fresh(env, client, &service) {
+        return Ok(ticket);
+    }
+    let ticket = match &client.source {
+        TicketSource::Keytab(keytab) => authenticate(env, client, keytab).await?,
+        TicketSource::Cache(path) => {
+            let named = path.clone();
+            let bytes = env.blocking(move || std::fs::read(named)).await.map_err(|why| why.to_string());
+            let ticket = bytes.and_then(|bytes| cached_ticket(&bytes)).and_then(|ticket| {
+                (env.wall_ms() < ticket.end_ms).then_some(ticket).ok_or("the ticket has expired; run kinit".into())
+            });
+            ticket.map_err(|why| format!("credential cache {path}: {why}"))?
+        }
+    };
+    Ok(keep(env, client, service, ticket))
+}
+
+async fn authenticate(env: &Env, client: &KerberosClient, keytab: &Keytab) -> Result<KerberosTicket, String> {
+    let mut preauthentication = None;
+    loop {
+        let exchange = client.initial_request(keytab, preauthentication, env.wall_ms());
+        match exchange.initial_response(keytab, &send(env, client, &exchange.request).await?)? {
+            InitialResponse::Ticket(ticket) => return Ok(ticket),
+            InitialResponse::PreauthenticationRequired(kind) if preauthentication.is_none() => {
+                preauthentication = Some(kind);
+            }
+            InitialResponse::PreauthenticationRequired(_) => {
+                return Err("the KDC requires a pre-authentication method other than an encrypted timestamp".into());
+            }
+        }
+    }
+}
+
+fn fresh(env: &Env, client: &KerberosClient, service: &KerberosName) -> Option<Arc<KerberosTicket>> {
+    client.tickets.lock().get(service).filter(|ticket| env.wall_ms() < ticket.renew_ms).cloned()
+}
+
+fn keep(env: &Env, client: &KerberosClient, service: KerberosName, ticket: KerberosTicket) -> Arc<KerberosTicket> {
+    let (ticket, mut tickets) = (Arc::new(ticket), client.tickets.lock());
+    tickets.retain(|_, ticket| env.wall_ms() < ticket.end_ms);
+    tickets.insert(service, Arc::clone(&ticket));
+    ticket
+}
+
+/// The response of the first KDC that responds.
+async fn send(env: &Env, client: &KerberosClient, request: &[u8]) -> Result<Vec<u8>, String> {
+    let mut failures = Vec::new();
+    for (host, port) in &client.kdcs {
+        match env.timeout(KDC_TIMEOUT, send_to(env, host, *port, request)).await {
+            Some(Ok(response)) => return Ok(response),
+            Some(Err(why)) => failures.push(format!("{host}:{port}: {why}")),
+            None => failures.push(format!("{host}:{port}: timed out")),
+        }
+    }
+    Err(format!("cannot reach a KDC over TCP ({})", failures.join("; ")))
+}
+
+async fn send_to(env: &Env, host: &str, port: u16, request: &[u8]) -> std::io::Result<Vec<u8>> {
+    let mut stream = env.net().connect(host, port).await?;
+    stream.write_all(&[&(request.len() as u32).to_be_bytes(), request].concat()).await?;
+    let length = stream.read_u32().await?;
+    if length > RESPONSE_BYTES_MAX {
+        return Err(std::io::Error::other("the response is not a Kerberos message"));
+    }
+    let mut response = vec![0; length as usize];
+    stream.read_exact(&mut response).await?;
+    Ok(response)
+}

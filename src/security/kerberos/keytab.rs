@@ -1,0 +1,101 @@
+//! The long-term keys of one principal, from a keytab file in MIT's format version 2.
+//!
+//! Invariant: a file that cannot be used does not replace the keys that were read before.
+
+use std::cmp::Reverse;
+use std::collections::BTreeSet;
+use std::sync::Arc;
+
+use arc_swap::ArcSwap;
+use bytes::Buf;
+
+use super::{CipherKey, KerberosName, encryption_type_name};
+use crate::material::ReadFile;
+
+/// The keys of a principal, which change when the file is read again.
+#[derive(Debug)]
+pub struct Keytab {
+    pub(super) principal: KerberosName,
+    path: String,
+    /// The highest version first.
+    keys: ArcSwap<Vec<(u32, CipherKey)>>,
+}
+
+struct KeytabEntry<'a> {
+    principal: KerberosName,
+    version: u32,
+    encryption_type: i64,
+    key: &'a [u8],
+}
+
+impl Keytab {
+    pub fn read(path: &str, principal: KerberosName, read_file: ReadFile<'_>) -> Result<Keytab, String> {
+        let keytab = Keytab { principal, path: path.to_owned(), keys: ArcSwap::default() };
+        keytab.reload(read_file)?;
+        Ok(keytab)
+    }
+
+    /// Reads the file again. Returns true if the keys have changed.
+    pub fn reload(&self, read_file: ReadFile<'_>) -> Result<bool, String> {
+        let keys = read_file(&self.path).map_err(|why| why.to_string()).and_then(|bytes| self.keys_in(&bytes));
+        let keys = Arc::new(keys.map_err(|why| format!("keytab {}: {why}", self.path))?);
+        Ok(self.keys.swap(Arc::clone(&keys)) != keys)
+    }
+
+    /// The key of this version, or else the newest. The flag is true if the version was found.
+    pub(super) fn key(&self, encryption_type: i64, version: u32) -> Option<(CipherKey, bool)> {
+        let keys = self.keys.load();
+        let of_type = || keys.iter().filter(|(_, key)| key.encryption_type() == encryption_type);
+        let (found, key) = of_type().find(|(own, _)| *own == version).or_else(|| of_type().next())?;
+        Some((key.clone(), *found == version))
+    }
+
+    fn keys_in(&self, bytes: &[u8]) -> Result<Vec<(u32, CipherKey)>, String> {
+        let all = entries(bytes).ok_or("not a keytab file (format version 2), or the file is truncated")?;
+        let own = Vec::from_iter(all.iter().filter(|entry| entry.principal.is_like(&self.principal)));
+        let usable =
+            |entry: &&KeytabEntry<'_>| Some((entry.version, CipherKey::new(entry.encryption_type, entry.key).ok()?));
+        let mut keys = Vec::from_iter(own.iter().rev().filter_map(usable));
+        keys.sort_by_key(|(version, _)| Reverse(*version));
+        let listed = |names: BTreeSet<String>| Vec::from_iter(names.into_iter().take(5)).join(", ");
+        if own.is_empty() {
+            let others = listed(all.iter().map(|entry| entry.principal.to_string()).collect());
+            return Err(format!("no key for principal {}; the file has keys for: [{others}]", self.principal));
+        }
+        if keys.is_empty() {
+            let types = listed(own.iter().map(|entry| encryption_type_name(entry.encryption_type)).collect());
+            return Err(format!("no AES key for principal {}; {types} is not supported", self.principal));
+        }
+        Ok(keys)
+    }
+}
+
+fn entries(bytes: &[u8]) -> Option<Vec<KeytabEntry<'_>>> {
+    let (mut entries, mut rest) = (Vec::new(), bytes.strip_prefix(&[5, 2])?);
+    // A length of 0 ends the file, and a negative one marks a deleted entry.
+    while let Some(length) = rest.try_get_i32().ok().filter(|length| *length != 0) {
+        let body = rest.split_off(..length.unsigned_abs() as usize)?;
+        if length > 0 {
+            entries.push(entry(body)?);
+        }
+    }
+    Some(entries)
+}
+
+fn entry(mut rest: &[u8]) -> Option<KeytabEntry<'_>> {
+    fn counted<'a>(rest: &mut &'a [u8]) -> Option<&'a [u8]> {
+        let length = rest.try_get_u16().ok()?;
+        rest.split_off(..usize::from(length))
+    }
+    let part_count = rest.try_get_u16().ok()?;
+    let mut text = || counted(&mut rest).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
+    let realm = text()?;
+    let parts = (0..part_count).map(|_| text()).collect::<Option<_>>()?;
+    // The name type and the time of writing.
+    rest.split_off(..8)?;
+    let short_version = rest.try_get_u8().ok()?;
+    let encryption_type = rest.try_get_i16().ok()?.into();
+    let key = counted(&mut rest)?;
+    let version = rest.try_get_u32().ok().filter(|version| *version != 0).unwrap_or(short_version.into());
+    Some(KeytabEntry { principal: KerberosName { parts, realm }, version, encryption_type, key })
+}

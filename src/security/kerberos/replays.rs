@@ -1,0 +1,83 @@
+//! The authenticators that a node has accepted, so that a recorded login cannot be repeated. Pure.
+//!
+//! Invariants: an authenticator is rejected a second time for as long as its time is acceptable. When the cache is
+//! full, only the principal with the most entries is affected.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::KerberosName;
+
+/// About 12 MB, which is enough for 800 logins per second with the default clock skew.
+const ENTRIES_MAX: usize = 250_000;
+const SWEEP_INTERVAL_MS: i64 = 10_000;
+
+/// One for all listeners of a node.
+#[derive(Default, Debug)]
+pub struct ReplayCache {
+    by_client: BTreeMap<KerberosName, ClientAuthenticators>,
+    entry_count: usize,
+    swept_ms: i64,
+}
+
+#[derive(Default, Debug)]
+struct ClientAuthenticators {
+    /// The time at which each one stops being acceptable, and its hash.
+    seen: BTreeSet<(i64, u128)>,
+    /// Those that expire at this time or before it may have been evicted.
+    evicted_ms: i64,
+}
+
+impl ReplayCache {
+    /// Records an authenticator. Returns false if it was, or may have been, seen before.
+    pub(super) fn admit(&mut self, client: &KerberosName, hash: u128, expires_ms: i64, now_ms: i64) -> bool {
+        if now_ms.abs_diff(self.swept_ms) >= SWEEP_INTERVAL_MS.unsigned_abs() {
+            self.sweep(now_ms);
+        }
+        if self.entry_count >= ENTRIES_MAX {
+            self.evict();
+        }
+        let of_client = self.by_client.entry(client.clone()).or_default();
+        let is_new = expires_ms > of_client.evicted_ms && of_client.seen.insert((expires_ms, hash));
+        self.entry_count += usize::from(is_new);
+        is_new
+    }
+
+    fn sweep(&mut self, now_ms: i64) {
+        // Concurrent logins read the clock at slightly different times.
+        let before_ms = now_ms - SWEEP_INTERVAL_MS;
+        self.by_client.retain(|_, of_client| {
+            of_client.seen = of_client.seen.split_off(&(before_ms, 0));
+            !of_client.seen.is_empty() || of_client.evicted_ms >= before_ms
+        });
+        self.entry_count = self.by_client.values().map(|of_client| of_client.seen.len()).sum();
+        self.swept_ms = now_ms;
+    }
+
+    /// Drops the older half of the entries of the principal that has the most.
+    fn evict(&mut self) {
+        let Some(largest) = self.by_client.values_mut().max_by_key(|of_client| of_client.seen.len()) else { return };
+        for _ in 0..largest.seen.len().div_ceil(2) {
+            largest.evicted_ms = largest.seen.pop_first().map_or(largest.evicted_ms, |(expires_ms, _)| expires_ms);
+            self.entry_count -= 1;
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_flood_makes_no_replay_possible_and_stops_no_other_client() {
+        let [busy, quiet] = ["busy@A", "quiet@A"].map(|name| KerberosName::parse(name, None).unwrap());
+        let mut cache = ReplayCache::default();
+        assert!(cache.admit(&quiet, 1, 1000, 0));
+        for number in 0..ENTRIES_MAX as i64 + 10 {
+            assert!(cache.admit(&busy, 7, 1000 + number, 0));
+        }
+        assert!(cache.entry_count < ENTRIES_MAX);
+        assert!(!cache.admit(&busy, 7, 1000, 0) && !cache.admit(&quiet, 1, 1000, 0) && cache.admit(&quiet, 2, 1000, 0));
+        assert!(cache.admit(&quiet, 3, 2_000_000, 1_000_000));
+        assert_eq!((cache.entry_count, cache.by_client.len()), (1, 1));
+    }
+}

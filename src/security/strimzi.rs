@@ -1,0 +1,299 @@
+//! The JAAS options of Strimzi's OAuth library (strimzi-kafka-oauth), for its validator and its login handler.
+//!
+//! Invariants: an option that cannot be honoured is an error. As in the library, system properties and environment
+//! variables take precedence over JAAS options. Errors show no secret.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+use serde_json::Value;
+
+use super::Secret;
+use super::groups_claim::{GROUPS_CLAIM, GroupsClaim};
+use super::identity_provider::{ClientProof, TokenEndpoint, TokenOrigin, form_encoded};
+use super::jaas::LoginEntry;
+use super::material::Surroundings;
+use super::web_access::WebAccess;
+use ottla_config::security_variables;
+
+pub(super) const VALIDATOR: &str = "JaasServerOauthValidatorCallbackHandler";
+pub(super) const LOGIN_HANDLER: &str = "JaasClientOauthLoginCallbackHandler";
+const PREFIX: &str = "oauth.";
+const EXTENSION: &str = "sasl.extension.";
+
+/// The options below are without [`PREFIX`].
+const HONOURED: &str = "access.token.is.jwt access.token.location audience check.access.token.type check.audience \
+    check.issuer client.assertion.location client.credentials.grant.type client.id client.secret config.id \
+    connect.timeout.seconds fail.fast fallback.username.claim fallback.username.prefix \
+    force.jsonpath.username.extraction http.retries http.retry.pause.millis jwks.endpoint.uri jwks.expiry.seconds \
+    jwks.ignore.key.use jwks.refresh.min.pause.seconds jwks.refresh.seconds read.timeout.seconds scope \
+    server.bearer.token ssl.secure.random.implementation ssl.truststore.certificates ssl.truststore.location \
+    ssl.truststore.password ssl.truststore.type token.endpoint.uri username.claim username.prefix valid.issuer.uri";
+/// Options that are honoured only with their default value.
+const FIXED: [(&str, &str); 4] = [
+    ("client.assertion.type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"),
+    ("enable.metrics", "false"),
+    ("include.accept.header", "true"),
+    ("ssl.endpoint.identification.algorithm", "https"),
+];
+/// The library's other options. They are listed so that a system property or a variable that sets one is noticed.
+const UNSUPPORTED: &str = "access.token client.assertion custom.claim.check groups.claim groups.claim.delimiter \
+    introspection.endpoint.uri introspection.token.param.name max.token.expiry.seconds password.grant.password \
+    password.grant.username refresh.token refresh.token.location server.bearer.token.location tokens.not.jwt \
+    userinfo.endpoint.uri valid.token.type validation.skip.type.check";
+
+/// The options in effect, without [`PREFIX`].
+pub(super) struct StrimziOptions<'a> {
+    values: BTreeMap<String, String>,
+    around: Surroundings<'a>,
+}
+
+/// How Strimzi's validator differs from Kafka's.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct StrimziRules {
+    /// The `Authorization` header of requests for the JWKS.
+    pub authorization: Option<Secret>,
+    /// Whether startup fails if the JWKS is unavailable.
+    pub fails_fast: bool,
+    pub refresh_pause: Duration,
+    /// How long keys are trusted after they were fetched.
+    pub(super) keys_expiry_ms: i64,
+    pub(super) ignores_key_use: bool,
+    checks_type: bool,
+    /// The claims that may hold the user name, in the order in which they are tried, with their prefixes.
+    usernames: Vec<(UsernameClaim, String)>,
+}
+
+#[derive(Clone, PartialEq, Eq, Debug)]
+enum UsernameClaim {
+    Name(String),
+    Path(GroupsClaim),
+}
+
+impl<'a> StrimziOptions<'a> {
+    pub fn read(entry: &LoginEntry, around: Surroundings<'a>) -> Result<StrimziOptions<'a>, String> {
+        let own = entry.texts().filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.to_owned(), value)));
+        let mut values: BTreeMap<_, _> = own.collect();
+        let variables = security_variables(around.java);
+        for name in HONOURED.split(' ').chain(UNSUPPORTED.split(' ')).chain(FIXED.map(|(name, _)| name)) {
+            let full = format!("{PREFIX}{name}");
+            let variable = variables.get(&full.to_uppercase().replace('.', "_")).or(variables.get(&full));
+            let value = around.java.value(&full).or(variable.map(String::as_str));
+            values.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+        }
+        for (name, value) in &values {
+            match FIXED.iter().find(|(fixed, _)| fixed == name) {
+                Some((_, default)) if !value.eq_ignore_ascii_case(default) => {
+                    return Err(format!("Strimzi option {PREFIX}{name} is supported only with the value {default}"));
+                }
+                None if !HONOURED.split(' ').any(|known| known == name) && !name.starts_with(EXTENSION) => {
+                    let hint =
+                        if name.starts_with("groups.") { format!("; use {GROUPS_CLAIM}") } else { String::new() };
+                    return Err(format!("Strimzi option {PREFIX}{name} is not supported{hint}"));
+                }
+                _ => {}
+            }
+        }
+        Ok(StrimziOptions { values, around })
+    }
+
+    /// The URL of the JWKS, the way to it, and the interval at which it is fetched.
+    pub fn keys(&self) -> Result<(String, WebAccess, Duration), String> {
+        let (url, access) = self.url("jwks.endpoint.uri")?;
+        Ok((url, access, Duration::from_secs(self.number("jwks.refresh.seconds", 300)?.into())))
+    }
+
+    pub fn issuer(&self) -> Result<Option<String>, String> {
+        match self.get("valid.issuer.uri") {
+            None if self.switch("check.issuer", true)? => {
+                Err(format!("set {PREFIX}valid.issuer.uri, or {PREFIX}check.issuer=false"))
+            }
+            issuer => Ok(issuer.map(str::to_owned)),
+        }
+    }
+
+    pub fn audiences(&self) -> Result<Vec<String>, String> {
+        let id = || self.required("client.id").map(|id| vec![id.to_owned()]);
+        if self.switch("check.audience", false)? { id() } else { Ok(Vec::new()) }
+    }
+
+    pub fn rules(&self) -> Result<StrimziRules, String> {
+        if !self.switch("access.token.is.jwt", true)? {
+            return Err(format!("{PREFIX}access.token.is.jwt=false is not supported: only JWTs can be validated"));
+        }
+        let basic = self.get("client.id").zip(self.get("client.secret")).map(|(id, secret)| basic(id, secret));
+        let bearer = self.get("server.bearer.token").map(|token| Secret(format!("Bearer {token}").into_bytes()));
+        Ok(StrimziRules {
+            authorization: bearer.or(basic),
+            fails_fast: self.switch("fail.fast", true)?,
+            refresh_pause: Duration::from_secs(self.number("jwks.refresh.min.pause.seconds", 1)?.max(1).into()),
+            keys_expiry_ms: self.keys_expiry_ms()?,
+            ignores_key_use: self.switch("jwks.ignore.key.use", false)?,
+            checks_type: self.switch("check.access.token.type", true)?,
+            usernames: self.usernames()?,
+        })
+    }
+
+    pub fn token_origin(&self) -> Result<TokenOrigin, String> {
+        if let Some(path) = self.get("access.token.location") {
+            return Ok(TokenOrigin::File(path.to_owned()));
+        }
+        let ((url, access), id) = (self.url("token.endpoint.uri")?, self.required("client.id")?);
+        let mut fields =
+            vec![("grant_type", self.get("client.credentials.grant.type").unwrap_or("client_credentials"))];
+        fields.extend(["scope", "audience"].into_iter().filter_map(|name| Some((name, self.get(name)?))));
+        let proof = match self.get("client.assertion.location") {
+            Some(path) => {
+                fields.push(("client_id", id));
+                ClientProof::AssertionFile(path.to_owned())
+            }
+            None => ClientProof::Basic(basic(&form_encoded(id), &form_encoded(self.required("client.secret")?))),
+        };
+        let form = Vec::from_iter(fields.into_iter().map(|(name, value)| format!("{name}={}", form_encoded(value))));
+        Ok(TokenOrigin::Endpoint(Box::new(TokenEndpoint { url, access, form: form.join("&"), proof })))
+    }
+
+    fn keys_expiry_ms(&self) -> Result<i64, String> {
+        let expiry = self.number("jwks.expiry.seconds", 360)?;
+        match expiry > self.number("jwks.refresh.seconds", 300)? {
+            true => Ok(i64::from(expiry) * 1000),
+            false => Err(format!("{PREFIX}jwks.expiry.seconds must be greater than {PREFIX}jwks.refresh.seconds")),
+        }
+    }
+
+    fn usernames(&self) -> Result<Vec<(UsernameClaim, String)>, String> {
+        let is_path = self.switch("force.jsonpath.username.extraction", false)?;
+        let mut usernames = Vec::new();
+        for kind in ["username", "fallback.username"] {
+            let (option, prefix) = (format!("{kind}.claim"), self.get(&format!("{kind}.prefix")));
+            let Some(text) = self.get(&option).map(str::trim).filter(|text| !text.is_empty()) else {
+                prefix.map_or(Ok(()), |_| Err(format!("{PREFIX}{kind}.prefix requires {PREFIX}{option}")))?;
+                continue;
+            };
+            if kind != "username" && usernames.is_empty() {
+                return Err(format!("{PREFIX}{option} requires {PREFIX}username.claim"));
+            }
+            let invalid = |_| format!("{PREFIX}{option}={text}: only simple paths such as ['a'].['b'] are supported");
+            let claim = match is_path || text.starts_with('[') {
+                true => UsernameClaim::Path(GroupsClaim::parse(text).map_err(invalid)?),
+                false => UsernameClaim::Name(text.to_owned()),
+            };
+            usernames.push((claim, prefix.unwrap_or_default().to_owned()));
+        }
+        Ok(if usernames.is_empty() { vec![(UsernameClaim::Name("sub".into()), String::new())] } else { usernames })
+    }
+
+    fn url(&self, name: &str) -> Result<(String, WebAccess), String> {
+        let url = self.required(name)?.trim();
+        if !["http://", "https://"].iter().any(|scheme| url.to_lowercase().starts_with(scheme)) {
+            return Err(format!("{PREFIX}{name}={url}: expected a URL that starts with https: or http:"));
+        }
+        let access = WebAccess::to(url, &self.values, self.around.java, self.around.read_file);
+        let mut access = access.map_err(|why| format!("invalid {PREFIX}ssl.* options for {PREFIX}{name}: {why}"))?;
+        let seconds = |name| self.number(name, 60).map(|it| Duration::from_secs(if it == 0 { 60 } else { it.into() }));
+        access.timeout = seconds("connect.timeout.seconds")? + seconds("read.timeout.seconds")?;
+        let (retries, pause_ms) = (self.number("http.retries", 0)?, self.number("http.retry.pause.millis", 0)?.max(10));
+        Ok((url.to_owned(), access.retrying(pause_ms.into(), i64::from(pause_ms).saturating_mul(retries.into()))))
+    }
+
+    fn get(&self, name: &str) -> Option<&str> {
+        self.values.get(name).map(String::as_str)
+    }
+
+    fn required(&self, name: &str) -> Result<&str, String> {
+        self.get(name).ok_or_else(|| format!("Strimzi option {PREFIX}{name} is required"))
+    }
+
+    fn number(&self, name: &str, default: u32) -> Result<u32, String> {
+        let parse = |text: &str| text.parse().map_err(|_| format!("{PREFIX}{name}={text}: expected a number"));
+        self.get(name).map_or(Ok(default), parse)
+    }
+
+    fn switch(&self, name: &str, default: bool) -> Result<bool, String> {
+        match self.get(name).map(str::to_lowercase).as_deref() {
+            None => Ok(default),
+            Some("true" | "yes" | "y" | "1") => Ok(true),
+            Some("false" | "no" | "n" | "0") => Ok(false),
+            Some(text) => Err(format!("{PREFIX}{name}={text}: expected true or false")),
+        }
+    }
+}
+
+impl StrimziRules {
+    /// Checks the token's type, and returns its user. The error is for the log.
+    pub(super) fn user(&self, claims: &Value) -> Result<String, String> {
+        if self.checks_type && claims.get("typ").or(claims.get("token_type")).is_none_or(|kind| kind != "Bearer") {
+            return Err(format!("the token's typ claim is not Bearer; see {PREFIX}check.access.token.type"));
+        }
+        for (claim, prefix) in &self.usernames {
+            let value = match claim {
+                UsernameClaim::Name(name) => claims.get(name),
+                UsernameClaim::Path(path) => path.value_in(claims),
+            };
+            let name = match value {
+                Some(Value::String(name)) if matches!(claim, UsernameClaim::Path(_)) => ottla_config::trim(name).into(),
+                Some(Value::String(name)) => name.clone(),
+                Some(value @ (Value::Number(_) | Value::Bool(_))) => value.to_string(),
+                // The library would give all such tokens the one user "null".
+                Some(Value::Null) => return Err("the token's user name claim is null".into()),
+                _ => String::new(),
+            };
+            if !name.is_empty() {
+                return Ok(format!("{prefix}{name}"));
+            }
+        }
+        Err(format!("the token has no user name; see {PREFIX}username.claim"))
+    }
+}
+
+/// The name of a SASL extension in a JAAS option of Strimzi's.
+pub(super) fn extension_name(option: &str) -> Option<&str> {
+    option.strip_prefix(PREFIX)?.strip_prefix(EXTENSION)
+}
+
+fn basic(id: &str, secret: &str) -> Secret {
+    Secret(format!("Basic {}", BASE64.encode(format!("{id}:{secret}"))).into_bytes())
+}
+
+#[cfg(test)]
+mod tests {
+    use serde_json::json;
+
+    use super::*;
+    use ottla_config::JavaOptions;
+
+    fn rules(options: &str, environment: &[(&str, &str)]) -> Result<StrimziRules, String> {
+        let module = "org.apache.kafka.common.security.oauthbearer.OAuthBearerLoginModule";
+        let entry = crate::jaas::entry(&format!("{module} required {options};")).unwrap();
+        let java =
+            JavaOptions::of(&Vec::from_iter(environment.iter().map(|(key, it)| (key.to_string(), it.to_string()))));
+        StrimziOptions::read(&entry, Surroundings { java: &java, read_file: &|path| std::fs::read(path) })?.rules()
+    }
+
+    #[test]
+    fn a_check_that_cannot_be_made_is_an_error_wherever_it_is_set() {
+        let sources: [(&str, &[(&str, &str)]); 3] = [
+            ("oauth.custom.claim.check=a", &[]),
+            ("", &[("OAUTH_CUSTOM_CLAIM_CHECK", "a")]),
+            ("", &[("KAFKA_OPTS", "-Doauth.custom.claim.check=a")]),
+        ];
+        for (options, environment) in sources {
+            assert!(rules(options, environment).unwrap_err().contains("oauth.custom.claim.check is not supported"));
+        }
+        assert!(rules("oauth.ssl.endpoint.identification.algorithm=\"\"", &[]).is_err());
+        assert!(rules("oauth.enable.metrics=false", &[("OAUTH_OF_ANOTHER_PROGRAM", "a")]).is_ok());
+    }
+
+    #[test]
+    fn the_fallback_claim_has_its_own_prefix() {
+        let options = "oauth.username.claim=\"['user'].['name']\" oauth.fallback.username.claim=client_id \
+                       oauth.fallback.username.prefix=\"client-\"";
+        let rules = rules(options, &[]).unwrap();
+        assert_eq!(rules.user(&json!({"typ": "Bearer", "user": {"name": " a "}, "client_id": "b"})).unwrap(), "a");
+        assert_eq!(rules.user(&json!({"token_type": "Bearer", "client_id": 7})).unwrap(), "client-7");
+        assert!(rules.user(&json!({"typ": "Bearer", "sub": "a"})).is_err());
+        assert!(rules.user(&json!({"typ": "ID", "token_type": "Bearer", "client_id": "b"})).is_err());
+    }
+}
