@@ -7,6 +7,7 @@ use kafka_protocol::protocol::Request;
 use crate::context::Context;
 use crate::dispatch::codec::decode;
 use ottla_base::error::ApiError;
+use ottla_base::version::LEVEL_0_1;
 use ottla_metadata::gate::features::GatedFeature;
 use ottla_metadata::local_gate::{check_features, is_controller_ungated};
 use ottla_metadata::{ClusterImage, ResourceKind, SettingAlteration};
@@ -40,7 +41,9 @@ pub(crate) fn check_alteration(ctx: &Context, image: &ClusterImage, asked: &Sett
     check(ctx, changed.filter_map(|(key, value)| GatedFeature::of_setting(asked.kind, &asked.name, &key, &value)))
 }
 
+/// A controller with a gate knows the features of level 1. It may not know a later one, and would store its setting.
 fn check(ctx: &Context, features: impl Iterator<Item = &'static GatedFeature>) -> Result<(), ApiError> {
     let metadata = &ctx.services.metadata;
-    if is_controller_ungated(metadata) { check_features(metadata, features) } else { Ok(()) }
+    let is_ungated = is_controller_ungated(metadata);
+    check_features(metadata, features.filter(|feature| is_ungated || feature.level > LEVEL_0_1))
 }

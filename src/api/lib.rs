@@ -25,6 +25,7 @@ mod admin;
 pub mod alterations;
 pub mod authentication;
 pub mod authorizer;
+mod auto_creation;
 mod broker_envelope;
 mod client_tracking;
 pub mod config_changes;

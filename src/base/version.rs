@@ -18,8 +18,10 @@ pub const LEVEL_0_2: i16 = 2;
 pub const LEVEL_PACKED_ROWS: i16 = 3;
 /// Tier format 2: old runs are listed in indexes in the bucket, and completed orders in an archive topic.
 pub const LEVEL_TIER_INDEXES: i16 = 4;
+/// Topic policies: every node enforces `ottla.topic.policies`. No stored format changes.
+pub const LEVEL_TOPIC_POLICIES: i16 = 5;
 /// The highest level that this binary supports. New clusters start at it.
-pub const LATEST_LEVEL: i16 = LEVEL_TIER_INDEXES;
+pub const LATEST_LEVEL: i16 = LEVEL_TOPIC_POLICIES;
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
 

@@ -4,9 +4,11 @@
 //! and forgotten: the client that missed the topic repeats its request, and that starts the next attempt
 //! (`DefaultAutoTopicCreationManager`).
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use arc_swap::ArcSwap;
+use tokio::sync::oneshot;
 
 use crate::admin_log::AdminLog;
 use crate::deadlines::within;
@@ -22,6 +24,9 @@ use ottla_partitions::Partitions;
 
 /// The outcome for each topic, or the error that refused all of them.
 type CreatedTopics = Result<Vec<Result<CreatedTopic, ApiError>>, ApiError>;
+
+/// The controller's error for each topic that it has rejected, by name.
+pub type FailedCreations = BTreeMap<String, ApiError>;
 
 /// Creates the topics that a broker needs itself, and the ones that clients cause to be created automatically.
 pub struct TopicCreator {
@@ -64,17 +69,7 @@ impl TopicCreator {
     /// Starts to create those of `names` that are not being created, as far as `quota` goes, and returns at once. The
     /// names must be legal.
     pub fn auto_create(self: &Arc<Self>, names: &[&str], quota: MutationQuota, log: AdminLog) {
-        let claimed = |name: &&str| Some((self.in_creation.claim(name)?, self.topic_to_create(name)));
-        let (claims, topics): (Vec<CreationGuard>, Vec<NewTopic>) = names.iter().filter_map(claimed).unzip();
-        if topics.is_empty() {
-            return;
-        }
-        let creator = Arc::clone(self);
-        self.env.spawn(async move {
-            let outcomes = creator.create(topics, quota).await;
-            log.note_created("created automatically", outcomes.as_deref().unwrap_or_default());
-            log_failures(&claims, outcomes);
-        });
+        start_auto_creation(self, names, quota, log);
     }
 
     /// Has the controller create topics that the caller has claimed, and waits for `request.timeout.ms` at most.
@@ -94,6 +89,38 @@ impl TopicCreator {
             _ => ordinary(&config, name),
         }
     }
+}
+
+/// As [`TopicCreator::auto_create`], and the receiver gets the failures. `None` if no creation was started.
+pub fn start_auto_creation(
+    creator: &Arc<TopicCreator>,
+    names: &[&str],
+    quota: MutationQuota,
+    log: AdminLog,
+) -> Option<oneshot::Receiver<FailedCreations>> {
+    let claimed = |name: &&str| Some((creator.in_creation.claim(name)?, creator.topic_to_create(name)));
+    let (claims, topics): (Vec<CreationGuard>, Vec<NewTopic>) = names.iter().filter_map(claimed).unzip();
+    if topics.is_empty() {
+        return None;
+    }
+    let (sender, receiver) = oneshot::channel();
+    let of_task = Arc::clone(creator);
+    creator.env.spawn(async move {
+        let outcomes = of_task.create(topics, quota).await;
+        log.note_created("created automatically", outcomes.as_deref().unwrap_or_default());
+        let failed = failed_creations(&claims, &outcomes);
+        log_failures(&claims, outcomes);
+        // The client's next request must be able to start another attempt.
+        drop(claims);
+        // Usually nobody waits for the outcome.
+        let _ = sender.send(failed);
+    });
+    Some(receiver)
+}
+
+fn failed_creations(claims: &[CreationGuard], outcome: &CreatedTopics) -> FailedCreations {
+    let results = claims.iter().zip(outcome.as_deref().unwrap_or_default());
+    results.filter_map(|(claim, result)| Some((claim.name().to_owned(), result.as_ref().err()?.clone()))).collect()
 }
 
 /// One line, however many topics a client named.

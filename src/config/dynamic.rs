@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::layers::{Config, Layer, SettingSource, is_key_or_trust_store};
 use super::startup;
 use super::table::{SettingRow, Update, broker_row, listener_key};
+use super::topic_policies::TOPIC_POLICIES;
 
 /// Which brokers a dynamic setting is for.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -191,7 +192,7 @@ fn fits(row: &SettingRow, name: &str, scope: DynamicScope) -> bool {
         return scope == DynamicScope::Broker || OF_ANY_LISTENER.contains(&key);
     }
     match row.update {
-        Update::ClusterWide => true,
+        Update::ClusterWide => scope == DynamicScope::Cluster || name != TOPIC_POLICIES,
         Update::PerBroker => scope == DynamicScope::Broker,
         Update::ReadOnly | Update::PerTopic | Update::PerGroup | Update::PerSubscription => false,
     }

@@ -118,6 +118,10 @@ pub(super) fn check(key: &str, name: &str, value: &SettingValue) -> Result<(), S
         return Ok(());
     };
     Err(match honourable {
+        Classes([]) if key.ends_with(".policy.class.name") => format!(
+            "{name}={word} is a Java class, which Ottla cannot load; define the rules in ottla.topic.policies instead \
+             (see `ottla policies --help`)"
+        ),
         Classes([]) => format!("{name}={word} is a Java class, which Ottla cannot load"),
         Classes(classes) => {
             let classes: Vec<String> = classes.iter().map(|class| full_name(class)).collect();

@@ -182,7 +182,7 @@ impl Config {
         let (broker, later) = typed_settings(&layers);
         let mut config = Config { layers, broker, later, listeners: Arc::from([]), found: Arc::new(found) };
         let mut problems = startup::refusals(&config.broker);
-        problems.extend(config.check_tier_defaults().err());
+        problems.extend(config.check_tier_defaults().err().into_iter().chain(config.check_topic_policies().err()));
         problems.extend(startup::misplaced_requests(|key| config.is_set(key)));
         let listeners = listeners::resolve(&config.broker, &|key: &str| config.is_set(key));
         match listeners {

@@ -15,6 +15,7 @@
 //!   require a JVM.
 //! * `client` reads the client configuration file of a command. `java_pattern` parses Java regular expressions.
 //! * `topics`, `tiering`, `groups`, `subscriptions` and `dynamic` handle settings that can change at runtime.
+//! * [`topic_policies`] parses the topic policies, and finds the changes to topics that violate them.
 //! * `describe` implements DescribeConfigs, and `manual` generates the configuration reference.
 //!
 //! Invariants:
@@ -22,7 +23,7 @@
 //! * The crate does not depend on cluster metadata. Dynamic overrides are passed in as plain maps.
 //! * Error messages that clients see match Kafka's.
 //!
-//! Test suites in `compat-tests`: `smoke`, `public-api`, `tools`.
+//! Test suites in `compat-tests`: `smoke`, `public-api`, `tools`, `policies`.
 
 mod bitnami;
 mod client;
@@ -55,6 +56,7 @@ mod startup;
 mod subscriptions;
 mod table;
 mod tiering;
+pub mod topic_policies;
 mod topics;
 mod typed;
 mod unknown;

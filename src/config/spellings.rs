@@ -3,7 +3,9 @@
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
-use super::{BROKER_ROWS, BrokerSettings, Config, DynamicScope, SettingRow, SettingType, Sources, Valid};
+use super::{
+    BROKER_ROWS, BrokerSettings, Config, DynamicScope, SettingRow, SettingType, Sources, Valid, later_settings,
+};
 
 /// Valid values of the keys for which neither the type nor the table suggests one beside the default.
 const SAMPLES: &[(&str, &str)] = &[
@@ -12,6 +14,7 @@ const SAMPLES: &[(&str, &str)] = &[
     ("controller.quorum.bootstrap.servers", "localhost:9093"),
     ("ottla.confirmed.directory.id", "none"),
     ("ottla.initial.controllers", "1@localhost:9093"),
+    ("ottla.topic.policies", "[]"),
     ("listeners", "PLAINTEXT://:1"),
     ("advertised.listeners", "PLAINTEXT://a:1"),
     ("listener.security.protocol.map", "PLAINTEXT:SSL,CONTROLLER:SSL"),
@@ -133,8 +136,9 @@ fn every_spelling_and_every_source_give_the_same_value() {
             continue;
         }
         let text = sample(row);
-        let expected = typed(in_force(SOURCES[0].1(row.name, &text)).unwrap().broker());
-        if expected == typed(plain.broker()) {
+        let sampled = in_force(SOURCES[0].1(row.name, &text)).unwrap();
+        let expected = typed(sampled.broker());
+        if expected == typed(plain.broker()) && later_settings(&sampled) == later_settings(&plain) {
             defaults.push(row.name);
         }
         for spelling in spellings(row, &text) {

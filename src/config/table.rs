@@ -243,6 +243,7 @@ const OF_KAFKA: &str =
     "only Kafka's built-in classes and Strimzi's OAuth classes are recognized; any other fails startup";
 const OF_JAVA: &str = "the standard Java values are accepted and ignored; startup fails with any other value";
 const REFUSED: &str = "Java classes cannot be loaded, so startup fails if a class is specified";
+const OWN_POLICIES: &str = "startup fails if a class is specified; use ottla.topic.policies instead";
 const BY_FACTOR: &str = "only sasl.login.refresh.window.factor determines when a token is refreshed";
 const UNSIGNED: &str = "Ottla does not generate JWT assertions; it reads them from sasl.oauthbearer.assertion.file";
 const NO_WARMUP: &str = "like Kafka 4.4, Ottla does not assign warm-up tasks";
@@ -282,6 +283,12 @@ settings! {
     struct LaterSettings;
     rows LATER_ROWS;
 
+    section "Topics and messages" {
+        "ottla.topic.policies" ottla_topic_policies: String = "", Any, ClusterWide, Yes,
+            "The topic policies, as a JSON array. A policy limits the partitions, replication factor and settings of \
+             the topics whose names match its patterns, and can protect them against deletion. `ottla policies` \
+             manages this setting. It cannot be set dynamically for a single broker.";
+    }
     section "Log" {
         hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
             "The delay after startup before the first retention check. A value of 30 seconds (the default) or less is \
@@ -488,10 +495,10 @@ settings! {
         "delete.topic.enable" delete_topic_enable: bool = "true", Any, ReadOnly, Yes,
             "Whether topics can be deleted.";
         "create.topic.policy.class.name" create_topic_policy_class_name: Option<ClassName> = null, Any, ReadOnly,
-            Partly(REFUSED),
+            Partly(OWN_POLICIES),
             "A Java class that validates topic creation requests.";
         "alter.config.policy.class.name" alter_config_policy_class_name: Option<ClassName> = null, Any, ReadOnly,
-            Partly(REFUSED),
+            Partly(OWN_POLICIES),
             "A Java class that validates configuration changes.";
         "message.max.bytes" message_max_bytes: i32 = "1048588", AtLeast(0), ClusterWide, Yes,
             "The maximum size of a record batch, after compression.";

@@ -7,6 +7,7 @@
 //! * `controller`: the rules for each kind of change, and the controller's background tasks.
 //! * `quorum`: Raft, the only module that uses openraft.
 //! * `gate`: feature levels and broker capabilities.
+//! * `policies`: the topic policies that are in effect.
 //! * `remote`: a broker's requests to the active controller.
 //! * `node`: combines these parts for one node.
 //!
@@ -15,7 +16,7 @@
 //! * The controller writes no record that a registered broker or a voter does not support.
 //! * A single node is a quorum with one voter, and uses the same code as a cluster.
 //!
-//! Main test suites: `cluster`, `chaos`, `restarts`, `operations`, `runbooks`, `balancing`, `feature-gate`.
+//! Main test suites: `cluster`, `chaos`, `restarts`, `operations`, `runbooks`, `balancing`, `feature-gate`, `policies`.
 //! `compat-tests/run.py --list --for src/metadata` lists all of them.
 
 mod archived_erasures;
@@ -30,6 +31,7 @@ mod legacy;
 pub mod local_gate;
 mod mirror_notes;
 mod node;
+mod policies;
 mod private_requests;
 mod quorum;
 mod recovery;
@@ -72,6 +74,7 @@ pub use mirror_notes::{
     mirrored_copies, mirrors_without_secrets,
 };
 pub use node::{BrokerProfile, Metadata, MetadataOptions, SNAPSHOT_LOG_BYTES};
+pub use node::{active_policies, configure_policies};
 pub use ottla_admin::jobs::JobWork;
 pub use ottla_base::meta_store::{MemoryStore, MetaStore, StoreWrite};
 pub use ottla_image::acls::Acls;
@@ -94,6 +97,7 @@ pub use ottla_image::topics::{Topic, TopicChanges, Topics};
 pub use ottla_image::topics::{deleted_names, earlier_ids};
 pub use ottla_image::{ActiveController, ClusterImage, ImageIndex, ReplayError};
 pub use ottla_image::{ClusterRecord, fields, jobs, later_records, replay_records};
+pub use policies::ActivePolicies;
 pub use private_requests::{archive_jobs, change_manifest, edit_mirror};
 pub use quorum::describe::{QuorumReplica, QuorumState};
 pub use quorum::figures::QuorumFigures;

@@ -20,6 +20,7 @@ use crate::controller::sessions::Sessions;
 use crate::controller::tasks::ControllerTasks;
 use crate::controller::voter_levels;
 use crate::controller_connections::{ControllerConnections, MESSAGE_MARK};
+use crate::policies::ActivePolicies;
 use crate::quorum::observer::Observer;
 use crate::quorum::published::Published;
 use crate::quorum::raft_node::RaftNode;
@@ -31,6 +32,7 @@ use ottla_base::env::{BoxFuture, Env, spawn_vital};
 use ottla_base::error::ApiError;
 use ottla_base::ids::{BrokerId, ClusterId, KafkaUuid};
 use ottla_base::meta_store::MetaStore;
+use ottla_config::Config;
 use ottla_image::brokers::Endpoint;
 use ottla_image::features::KRAFT_VERSION;
 use ottla_image::record::MetadataRecord;
@@ -317,6 +319,17 @@ impl Metadata {
             NodeRole::Observer { end, .. } => _ = end.send_replace(Some("this node has been stopped".into())),
         }
     }
+}
+
+/// Provides the node's static settings: its topic policies, and the defaults that topics inherit. Call it before the
+/// node serves requests.
+pub fn configure_policies(metadata: &Metadata, config: Arc<Config>) {
+    metadata.published.policies.configure(config);
+}
+
+/// The topic policies in this node's newest image; `None` if the setting is empty.
+pub fn active_policies(metadata: &Metadata) -> Option<Arc<ActivePolicies>> {
+    metadata.published.policies.active(&metadata.image())
 }
 
 /// The first records of a new cluster. Those that the directory was formatted with take the place of `features`.

@@ -521,6 +521,7 @@ async fn start_metadata(
         snapshot_log_bytes: disk.snapshot_log_bytes,
     };
     let metadata = Metadata::start(env, options).await.map_err(|failure| failure.to_string())?;
+    ottla_metadata::configure_policies(&metadata, Arc::clone(config));
     if let Err(why) = check_data(env, config, (partitions, &metadata), addresses).await {
         metadata.shutdown().await;
         return Err(why);

@@ -2,6 +2,7 @@
 //!
 //! v0-1: the same. v2: flexible. Offset -1 means the high watermark. The answer is the low watermark; -1 with an error.
 //! Topics that are only compacted are refused with POLICY_VIOLATION, internal topics with INVALID_TOPIC_EXCEPTION.
+//! Not in Kafka: a topic that a topic policy protects against deletion also gets POLICY_VIOLATION.
 
 use std::time::Duration;
 
@@ -16,7 +17,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_base::ids::internal_topics::is_internal;
 use ottla_broker::deadlines::write_timeout;
-use ottla_metadata::ClusterImage;
+use ottla_metadata::{ClusterImage, active_policies};
 
 const NO_LOW_WATERMARK: Offset = -1;
 
@@ -63,6 +64,10 @@ impl RecordDeletion<'_> {
         let settings = partition.settings();
         if settings.cleanup_policy.compact && !settings.cleanup_policy.delete {
             return Err(ErrorCode::PolicyViolation);
+        }
+        if let Some(Err(why)) = active_policies(&self.ctx.services.metadata).map(|it| it.check_deletion(topic)) {
+            self.ctx.note_policy_violation(topic, &why);
+            return Err(why.code);
         }
         let (name, before) = (format!("{topic}-{}", asked.partition_index), asked.offset);
         let deletion = self.ctx.administer(|_, log| async move {

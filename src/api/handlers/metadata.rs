@@ -6,6 +6,7 @@
 //! LEADER_NOT_AVAILABLE. v7: leader epochs. v8-10: authorised operations of the cluster, v8+: of topics. v9: flexible.
 //! v10+: topic ids in the answer. v12+: topic ids in the request; v10-11 refuse them. v13: an error for the whole
 //! answer.
+//! Not in Kafka: a topic whose automatic creation violates a topic policy has INVALID_TOPIC_EXCEPTION.
 
 use std::collections::BTreeSet;
 
@@ -14,12 +15,13 @@ use kafka_protocol::messages::metadata_response::{MetadataResponseBroker, Metada
 use kafka_protocol::messages::{BrokerId as WireBrokerId, MetadataRequest, MetadataResponse};
 
 use crate::authorizer::ResourceType;
+use crate::auto_creation;
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::topic_views::TopicView;
 use crate::translate::{text, topic_name};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{TopicId, check_topic_name};
+use ottla_base::ids::TopicId;
 use ottla_broker::endpoints;
 use ottla_metadata::ClusterImage;
 
@@ -44,6 +46,7 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
     let (listener, rights) = (&*ctx.connection.listener, ctx.rights());
     let view = TopicView { image: &image, listener, version };
     let mut failed = Vec::new();
+    let mut pending = None;
     let mut topics: Vec<MetadataResponseTopic> = match &asked {
         RequestedTopics::All => {
             let topics = image.topics.iter().filter(|topic| rights.may_see_topic(&topic.name));
@@ -65,7 +68,7 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
                 }
             }
             if creates {
-                create(ctx, allowed.iter().copied().filter(is_missing));
+                pending = auto_creation::start(ctx, allowed.iter().copied().filter(is_missing));
             }
             allowed.into_iter().map(|name| view.named(name)).collect()
         }
@@ -94,7 +97,7 @@ pub async fn handle(ctx: &Context, request: MetadataRequest) -> Reply<MetadataRe
         .with_controller_id(WireBrokerId(controller))
         .with_topics(failed)
         .with_cluster_authorized_operations(rights.cluster_operations(request.include_cluster_authorized_operations));
-    Reply::Now(response)
+    auto_creation::reply(ctx, response, pending)
 }
 
 fn asked(version: i16, request: &MetadataRequest) -> Result<RequestedTopics<'_>, ErrorCode> {
@@ -137,13 +140,6 @@ fn refused(request: &MetadataRequest, code: ErrorCode) -> MetadataResponse {
 
 fn creates_topics(ctx: &Context) -> bool {
     ctx.services.config.load().broker().auto_create_topics_enable
-}
-
-/// Creates the topics in the background, but for those with illegal names.
-fn create<'a>(ctx: &Context, missing: impl Iterator<Item = &'a str>) {
-    let legal: Vec<&str> = missing.filter(|name| check_topic_name(name).is_ok()).collect();
-    // What the client's quota does not allow is not created; it will ask again.
-    ctx.services.topics.auto_create(&legal, ctx.mutations(0).quota(), ctx.admin_log());
 }
 
 /// A topic that is not shown, by the name or the id it was asked for with.

@@ -7,6 +7,7 @@
 
 pub(crate) mod acls;
 pub(crate) mod batches;
+mod policies;
 mod versions;
 
 use std::collections::BTreeSet;
@@ -148,6 +149,9 @@ impl Context {
         let RequestHead { api_key, version, .. } = self.request;
         if code == ErrorCode::UnsupportedVersion && versions::is_for_zookeeper(api_key, version) {
             return self.note_refusal(None, code.name(), || versions::FOR_ZOOKEEPER.to_owned().into());
+        }
+        if code == ErrorCode::PolicyViolation {
+            return self.note_policy_error();
         }
         // What brokers tell each other about a producer is told to that producer too.
         let Some(((resource_type, reason), client)) = reason_of(code).zip(self.registered()) else { return };

@@ -16,6 +16,7 @@ use crate::controller::balancing::requests::draining;
 use crate::controller::jobs::{ChangeJobs, JobRequest, NewJob};
 use crate::controller::partitions::new_partition;
 use crate::controller::placement::place_in;
+use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, REQUEST_RECORDS_MAX, Round};
 use crate::controller::topics::{NewTopic, create};
 use crate::gate::capabilities::ReplicaRequirements;
@@ -114,7 +115,7 @@ impl ControllerRequest for ChangeMirror {
             MirrorChange::Define { source, cluster_id, is_new } => of.define(known, source, cluster_id, is_new)?,
             MirrorChange::Start(patterns) => of.start(patterns)?,
             MirrorChange::Order { topics, state, is_forced } => return of.order(topics, state, is_forced),
-            MirrorChange::Recover(topics) => return Ok(of.recover(topics, fresh_id, now_ms)),
+            MirrorChange::Recover(topics) => return of.recover(topics, fresh_id, now_ms),
             MirrorChange::Delete => of.delete()?,
             MirrorChange::Adopt(topics) => return Ok(of.adopt(topics, fresh_id, now_ms)),
             MirrorChange::RaiseEpochs(epochs) => of.raise_epochs(epochs),
@@ -192,11 +193,23 @@ impl MirrorRound<'_> {
         Ok(chosen.into_iter().map(|(name, _)| (name, None)).collect())
     }
 
-    fn recover(&mut self, topics: Option<Vec<String>>, fresh_id: TopicId, now_ms: WallMillis) -> MirrorOutcome {
+    fn recover(
+        &mut self,
+        topics: Option<Vec<String>>,
+        fresh_id: TopicId,
+        now_ms: WallMillis,
+    ) -> Result<MirrorOutcome, ApiError> {
         let mut failed = self.closed(topics);
         failed.retain(|(_, note)| !note.failures.is_empty());
+        let is_renewed = |note: &MirroredTopic| note.failures.values().any(|it| it.cure == MirrorCure::CopyAnew);
+        // All are checked first: a copy must not be deleted if a policy would reject its replacement.
+        for (name, _) in failed.iter().filter(|(_, note)| is_renewed(note)) {
+            if let Some(topic) = self.round.image().topics.by_name(name) {
+                policy_checks::check_replacement(self.round, topic)?;
+            }
+        }
         for (number, (name, note)) in (0..).zip(&failed) {
-            if note.failures.values().any(|failure| failure.cure == MirrorCure::CopyAnew) {
+            if is_renewed(note) {
                 self.renew(note, KafkaUuid(fresh_id.0.wrapping_add(number)), now_ms);
                 continue;
             }
@@ -206,7 +219,7 @@ impl MirrorRound<'_> {
                     .extend(lost.filter(|(_, it)| it.cure == MirrorCure::AcceptLoss).map(|(at, it)| (at, it.at)));
             });
         }
-        failed.into_iter().map(|(name, _)| (name, None)).collect()
+        Ok(failed.into_iter().map(|(name, _)| (name, None)).collect())
     }
 
     /// Replaces a topic by an empty one in one step, so that it stays in its stop, and no client takes its name.
@@ -317,6 +330,9 @@ impl MirrorRound<'_> {
         let factor = (first.replicas.len() - first.removing.len()) as i16;
         let required = ReplicaRequirements::of_growth(image, topic);
         let placed = place_in(image, &required, missing.clone(), factor, note.id as u64).map_err(invalid)?;
+        if !missing.is_empty() {
+            policy_checks::check_growth(self.round, topic, source.epochs.len())?;
+        }
         missing.zip(placed).map(|(index, replicas)| new_partition(image, topic.id, index, replicas, false)).collect()
     }
 

@@ -21,6 +21,7 @@ pub mod mirrors;
 pub mod partition_change;
 pub mod partitions;
 pub mod placement;
+mod policy_checks;
 pub mod probes;
 pub mod producer_ids;
 pub mod queue;
@@ -42,3 +43,5 @@ pub mod voter_levels;
 
 #[cfg(test)]
 mod gate_tests;
+#[cfg(test)]
+mod policy_tests;

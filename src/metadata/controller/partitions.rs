@@ -9,6 +9,7 @@ use std::sync::Arc;
 use crate::controller::balancing::requests::draining;
 use crate::controller::mirrored::check_not_mirrored;
 use crate::controller::placement;
+use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::gate::capabilities::ReplicaRequirements;
 use ottla_admin::balancing::DRAIN_BROKERS;
@@ -123,6 +124,7 @@ fn grow(round: &mut Round, growth: &Growth, seed: u64, quota: &MutationQuota) ->
     let partitions = (current..).zip(replicas);
     let records = partitions.map(|(index, replicas)| new_partition(image, topic.id, index, replicas, assigned));
     let records = records.collect::<Result<Vec<_>, _>>()?;
+    policy_checks::check_growth(round, topic, growth.count as usize)?;
     quota.take(records.len())?;
     round.accept(records);
     Ok(())

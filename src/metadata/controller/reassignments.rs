@@ -7,6 +7,7 @@
 use crate::controller::balancing::requests::on_reassignment;
 use crate::controller::partition_change::{Election, Plan, without};
 use crate::controller::partitions::{bad_assignment, check_assignment, check_not_draining};
+use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::gate::capabilities::ReplicaRequirements;
 use ottla_base::error::{ApiError, ErrorCode};
@@ -69,6 +70,7 @@ fn reassign(round: &mut Round, request: &Reassignment, factor_may_change: bool) 
             if !factor_may_change {
                 check_factor(partition, target)?;
             }
+            policy_checks::check_replicas(round, topic, partition, target.len())?;
             move_to(&mut plan, target);
         }
     }

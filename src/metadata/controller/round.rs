@@ -13,6 +13,7 @@ use crate::controller::partition_change::Plan;
 use crate::controller::rules::Rules;
 use crate::gate::features::GatedFeature;
 use crate::gate::levels::{NodeLevels, declared_level};
+use crate::policies::{ActivePolicies, PolicyCache};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId};
 use ottla_image::brokers::Broker;
@@ -38,6 +39,7 @@ pub struct Round {
     later: Vec<(usize, ClusterRecord)>,
     rules: Rules,
     voters: Vec<BrokerId>,
+    policies: Arc<PolicyCache>,
     /// The image before the round, and which gated features it was found to use.
     before: ClusterImage,
     used: Mutex<BTreeMap<&'static str, bool>>,
@@ -61,6 +63,7 @@ impl Round {
             later: Vec::new(),
             rules,
             voters: Vec::new(),
+            policies: Arc::default(),
             used: Mutex::default(),
             violation: None,
         }
@@ -69,6 +72,20 @@ impl Round {
     /// Tells the feature gate the voters, which are not in the image.
     pub(crate) fn with_voters(self, voters: Vec<BrokerId>) -> Round {
         Round { voters, ..self }
+    }
+
+    /// Gives the round the node's static policies, and the policies that earlier rounds have parsed.
+    pub(crate) fn with_policies(self, policies: Arc<PolicyCache>) -> Round {
+        Round { policies, ..self }
+    }
+
+    pub(crate) fn policy_cache(&self) -> &PolicyCache {
+        &self.policies
+    }
+
+    /// The topic policies in the round's image; `None` if the setting is empty.
+    pub(crate) fn policies(&self) -> Option<Arc<ActivePolicies>> {
+        self.policies.active(&self.image)
     }
 
     /// The levels of all nodes. `None` if this controller declares no level itself, and so enforces no gate.

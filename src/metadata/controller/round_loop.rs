@@ -12,6 +12,7 @@
 //! active refuses requests at once: the queue never stands still.
 
 use std::pin::pin;
+use std::sync::Arc;
 use std::time::Duration;
 
 use tokio::sync::{mpsc, watch};
@@ -113,7 +114,9 @@ impl Controller {
                 image = quorum.image();
             }
             let voters = quorum.voters().into_keys().map(|voter| BrokerId(voter.node)).collect();
-            let mut round = Round::new((*image).clone(), self.rules.clone()).with_voters(voters);
+            let mut round = Round::new((*image).clone(), self.rules.clone())
+                .with_voters(voters)
+                .with_policies(Arc::clone(&quorum.published().policies));
             if image.index.controller_epoch != epoch {
                 first.release(Err(not_controller()));
                 return Ok(());

@@ -4,6 +4,7 @@
 //! does not know the table of settings.
 
 use crate::controller::balancing::requests::on_settings;
+use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::MIN_ISR;
 use crate::controller::tier::on_topic_settings;
@@ -111,6 +112,7 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
     }
     check_exists(image, *kind, name)?;
     check_capabilities(image, request, &current, &next)?;
+    policy_checks::check_settings(round, (*kind, name.as_str()), &current, &next)?;
     let removed = current.keys().filter(|key| !next.contains_key(*key)).map(|key| (key, None));
     let set = next.iter().filter(|(key, value)| current.get(*key) != Some(value));
     let differences = removed.chain(set.map(|(key, value)| (key, Some(value))));

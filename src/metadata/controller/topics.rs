@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use crate::controller::mirrored::on_deletion;
 use crate::controller::partitions::{MutationQuota, bad_assignment, check_assignment, check_count, new_partition};
 use crate::controller::placement;
+use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::{Rules, TopicDefaults};
 use crate::controller::tiered_settings;
@@ -12,6 +13,7 @@ use crate::controller::topic_encryption;
 use crate::gate::capabilities::{Capability, ReplicaRequirements, follows_root_key};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, PartitionIndex, TopicId, TopicName, check_topic_name};
+use ottla_config::topic_policies::TopicOutline;
 use ottla_image::ClusterImage;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
@@ -84,6 +86,7 @@ impl ControllerRequest for DeleteTopics {
             let Some(topic) = round.image().topics.by_id(id) else {
                 return Err(ApiError::new(ErrorCode::UnknownTopicId, "This server does not host this topic ID."));
             };
+            policy_checks::check_deletion(round, topic)?;
             self.quota.take(topic.partitions.len())?;
             let mirrored = on_deletion(round, topic);
             round.accept(mirrored.into_iter().chain([MetadataRecord::RemoveTopic { id }]).collect());
@@ -129,15 +132,18 @@ pub fn create(
     };
     let mut records = Vec::with_capacity(1 + configs.len() + replicas.len());
     records.push(MetadataRecord::Topic { id, name: topic.name.clone() });
-    records.extend(configs.into_iter().map(|(key, value)| MetadataRecord::Config {
+    records.extend(configs.iter().map(|(key, value)| MetadataRecord::Config {
         kind: ResourceKind::Topic,
         name: topic.name.clone(),
-        key,
-        value: Some(value),
+        key: key.clone(),
+        value: Some(value.clone()),
     }));
     for (index, replicas) in replicas.into_iter().enumerate() {
         records.push(new_partition(image, id, index as PartitionIndex, replicas, assigned)?);
     }
+    let (partitions, replication_factor) = (created.partitions as usize, created.replication_factor as usize);
+    let outline = TopicOutline { partitions, replication_factor, settings: configs };
+    policy_checks::check_creation(round, &topic.name, outline)?;
     Ok((records, created))
 }
 

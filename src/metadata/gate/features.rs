@@ -6,7 +6,8 @@
 use super::levels::NodeLevels;
 use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::version::{LEVEL_0_1, LEVEL_TIER_INDEXES, OTTLA_VERSION};
+use ottla_base::version::{LEVEL_0_1, LEVEL_TIER_INDEXES, LEVEL_TOPIC_POLICIES, OTTLA_VERSION};
+use ottla_config::topic_policies::TOPIC_POLICIES;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
 use ottla_image::{ClusterImage, ClusterRecord};
@@ -69,6 +70,8 @@ const DECOMPRESSION_LIMIT: GatedFeature = GatedFeature {
     topic_keys: &["ottla.max.decompressed.batch.bytes"],
     ..row("a per-topic decompression limit", LEVEL_0_1)
 };
+const POLICIES: GatedFeature =
+    GatedFeature { broker_keys: &[TOPIC_POLICIES], ..row("topic policies", LEVEL_TOPIC_POLICIES) };
 
 /// Every gated feature.
 pub const GATED_FEATURES: &[GatedFeature] = &[
@@ -82,6 +85,7 @@ pub const GATED_FEATURES: &[GatedFeature] = &[
     ACK_FROM_MEMORY,
     SCHEMA_VALIDATION,
     DECOMPRESSION_LIMIT,
+    POLICIES,
 ];
 
 impl GatedFeature {

@@ -11,6 +11,7 @@ use arc_swap::ArcSwap;
 use parking_lot::Mutex;
 use tokio::sync::watch;
 
+use crate::policies::PolicyCache;
 use crate::quorum::figures::QuorumFigures;
 use crate::quorum::types::EncodedRound;
 use ottla_image::{ClusterImage, ImageIndex};
@@ -38,6 +39,8 @@ pub struct Published {
     /// What a restart would have to read besides.
     pub(super) snapshot_bytes: AtomicU64,
     pub figures: QuorumFigures,
+    /// The parsed topic policies of an image, which the controller and the broker of this node share.
+    pub(crate) policies: Arc<PolicyCache>,
 }
 
 /// The newest rounds, each with the index of the image that it made into the next.
@@ -61,6 +64,7 @@ impl Published {
             log_weight: AtomicU64::new(0),
             snapshot_bytes: AtomicU64::new(snapshot_bytes),
             figures: QuorumFigures::default(),
+            policies: Arc::default(),
         })
     }
 

@@ -83,8 +83,12 @@ pub fn draining(image: &ClusterImage) -> BTreeSet<BrokerId> {
 
 /// The least replication factor of the run that was ordered; `None` if none was.
 pub fn run_factor(image: &ClusterImage) -> Option<usize> {
-    let cluster = image.settings.of(ResourceKind::Broker, "");
-    is_run(&cluster).then(|| cluster.get(BALANCE_ONCE_FACTOR).and_then(|text| text.trim().parse().ok()).unwrap_or(1))
+    run_factor_in(&image.settings.of(ResourceKind::Broker, ""))
+}
+
+/// As [`run_factor`], for a cluster that has these dynamic settings.
+pub fn run_factor_in(cluster: &SettingMap) -> Option<usize> {
+    is_run(cluster).then(|| cluster.get(BALANCE_ONCE_FACTOR).and_then(|text| text.trim().parse().ok()).unwrap_or(1))
 }
 
 /// The records that end a run.

@@ -1,0 +1,47 @@
+//! Records the requests that topic policies reject.
+
+use kafka_protocol::messages::{
+    AlterConfigsRequest, AlterPartitionReassignmentsRequest, CreatePartitionsRequest, CreateTopicsRequest,
+    DeleteTopicsRequest, IncrementalAlterConfigsRequest,
+};
+use kafka_protocol::protocol::Request;
+
+use crate::context::Context;
+use ottla_admin::refusals::RefusalRemedy;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_broker::facts::refusals::RefusalGrounds;
+use ottla_metadata::active_policies;
+use ottla_security::acl::ResourceType;
+
+/// The requests that the controller checks. Their responses tell the client the reason.
+const CHECKED_BY_CONTROLLER: [i16; 6] = [
+    CreateTopicsRequest::KEY,
+    CreatePartitionsRequest::KEY,
+    DeleteTopicsRequest::KEY,
+    AlterConfigsRequest::KEY,
+    IncrementalAlterConfigsRequest::KEY,
+    AlterPartitionReassignmentsRequest::KEY,
+];
+
+impl Context {
+    /// Records a violation whose reason does not fit into the response.
+    pub(crate) fn note_policy_violation(&self, topic: &str, why: &ApiError) {
+        let resource = Some((ResourceType::Topic, topic));
+        self.note_refusal(resource, why.code.name(), || grounds(why.message.trim_end_matches('.')));
+    }
+
+    /// Records a `POLICY_VIOLATION` in a response that may have been forwarded, and of which only the code is known.
+    pub(crate) fn note_policy_error(&self) {
+        const REASON: &str = "The request violates a topic policy, or another restriction on changing topics. The \
+                              error message that the client received has the details";
+        if CHECKED_BY_CONTROLLER.contains(&self.request.api_key) && active_policies(&self.services.metadata).is_some() {
+            self.note_refusal(None, ErrorCode::PolicyViolation.name(), || grounds(REASON));
+        }
+    }
+}
+
+fn grounds(reason: &str) -> RefusalGrounds {
+    let remedy =
+        RefusalRemedy { purpose: "To list the topic policies".into(), commands: vec!["ottla policies".into()] };
+    RefusalGrounds { reason: reason.to_owned(), remedies: vec![remedy], ..RefusalGrounds::default() }
+}
