@@ -56,6 +56,8 @@ mod mirror_view;
 mod offline_keys;
 mod output;
 mod password;
+mod policies;
+mod policy_rules;
 mod produce;
 mod profiles;
 mod progress;

@@ -229,7 +229,8 @@ impl TopicChange<'_> {
             let (failed, all) = (failures.len(), counted(ranges.len(), "partition"));
             if let Some((_, error)) = failures.pop() {
                 let hint = if error.code() == ErrorCode::PolicyViolation {
-                    ". cleanup.policy must include delete"
+                    ". The topic must have no deletion protection (see `ottla policies`), and its cleanup.policy must \
+                     include delete"
                 } else {
                     ""
                 };

@@ -62,6 +62,7 @@ pub use error::{BrokerAddress, ClientError, Refusal};
 pub use fetcher::{EARLIEST, FetchedBatches, LATEST, Visible};
 pub use leaders::PartitionName;
 pub use login::connector;
+pub use metadata::check_auto_created;
 pub use network::NetworkTransport;
 pub use offsets::CommittedOffset;
 pub use ottla_peer::{Address, Connector, PeerFailed};

@@ -19,8 +19,8 @@ use crate::producer_pool::ProducerPool;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_client::{
-    AcknowledgedBatch, ClientError, Destination, KafkaClient, Refusal, RetryPolicy, is_fault_of_records, partition_of,
-    text,
+    AcknowledgedBatch, ClientError, Destination, KafkaClient, Refusal, RetryPolicy, check_auto_created,
+    is_fault_of_records, partition_of, text,
 };
 use ottla_records::{BatchBuilder, Header};
 use ottla_web::{Caller, WebError};
@@ -223,7 +223,7 @@ async fn partitions_of(client: &KafkaClient, topic: &str) -> Result<Vec<bool>, W
     let client = client.with_retries(CREATION);
     let found = client.call(Destination::Any, 4..=12, &request, |response| {
         let found = response.topics.first().ok_or_else(|| Refusal::missing(topic))?;
-        Refusal::check(found.error_code, topic)?;
+        check_auto_created(found.error_code, topic)?;
         let mut leaders = vec![false; found.partitions.len()];
         for partition in found.partitions.iter().filter(|partition| partition.leader_id.0 >= 0) {
             if let Some(has_leader) = leaders.get_mut(partition.partition_index as usize) {

@@ -8,6 +8,7 @@
 //! * [`kafka_tools`]: the subset of Kafka's tools that health checks and startup scripts use.
 //! * [`migrate`]: checking a cluster before a migration, and comparing two clusters.
 //! * [`mirrors`]: controlling and monitoring mirrors.
+//! * [`policies`]: reading and changing topic policies, and finding the topics that violate them.
 //! * [`proto_imports`]: finding the files that a Protobuf schema imports.
 //! * [`quantities`]: parsing times, durations and sizes.
 //! * [`receipt`]: the progress and result of an erasure or key job.
@@ -18,7 +19,7 @@
 //! * [`topic_restore`]: restoring one topic from backups into a running cluster.
 //! * [`upgrade`]: the status of a rolling upgrade, and its finalization.
 //!
-//! Test suites in `compat-tests`: `commands`, `public-api`, `migrate`, `twin-tools`, `http-limits`.
+//! Test suites in `compat-tests`: `commands`, `public-api`, `migrate`, `twin-tools`, `http-limits`, `policies`.
 
 pub mod access;
 pub mod balancing;
@@ -27,6 +28,7 @@ pub mod groups;
 pub mod kafka_tools;
 pub mod migrate;
 pub mod mirrors;
+pub mod policies;
 pub mod proto_imports;
 pub mod quantities;
 pub mod receipt;

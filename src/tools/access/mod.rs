@@ -15,5 +15,6 @@ pub use self::acls::{
 };
 pub use self::error::AccessError;
 pub use self::presets::{PRESETS, RolePreset, RoleScope};
+pub(crate) use self::propagation::becomes_visible;
 pub use self::roles::{ClusterAccess, RoleDescription, member_principal};
 pub use self::users::{UserOverview, UserRights, delete_user, list_users, set_password};

@@ -13,7 +13,7 @@ const PROPAGATION: RetryPolicy = RetryPolicy {
 };
 
 /// Waits until a broker shows a change that the controller has made. False if none has in time.
-pub(super) async fn becomes_visible<F>(client: &KafkaClient, look: impl Fn() -> F) -> bool
+pub(crate) async fn becomes_visible<F>(client: &KafkaClient, look: impl Fn() -> F) -> bool
 where
     F: Future<Output = Result<bool, ClientError>>,
 {

@@ -21,7 +21,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::{
-    ClientError, ConfigResource, Destination, KafkaClient, ProducerNumbering, Refusal, RetryPolicy,
+    ClientError, ConfigResource, Destination, KafkaClient, ProducerNumbering, Refusal, RetryPolicy, check_auto_created,
     is_fault_of_records, is_retriable, text,
 };
 use ottla_records::batch::rebuild;
@@ -382,7 +382,7 @@ pub async fn created_topic(client: &KafkaClient, topic: &str) -> Result<Option<M
     let request = request.with_include_topic_authorized_operations(true);
     let read = |response: MetadataResponse| {
         let found = response.topics.into_iter().next().ok_or_else(|| Refusal::missing(topic))?;
-        Refusal::check(found.error_code, topic)?;
+        check_auto_created(found.error_code, topic)?;
         if found.partitions.is_empty() { Err(Refusal::missing(topic)) } else { Ok(found) }
     };
     let hasty = client.with_retries(CREATION);

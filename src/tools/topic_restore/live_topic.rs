@@ -33,22 +33,26 @@ impl LiveTopic<'_> {
         }))
     }
 
-    /// Creates the topic, unless another client is faster, and waits until it is known. It gets no more replicas than
-    /// the cluster has brokers.
-    pub(super) async fn create(
+    /// The request that creates the topic. It gets no more replicas than the cluster has brokers.
+    pub(super) async fn plan(
         &self,
         (partitions, replication_factor): (usize, usize),
         settings: &BTreeMap<String, String>,
-    ) -> Result<TopicShape, ClientError> {
-        let (name, brokers) = (self.name, self.client.metadata(Some(&[])).await?.brokers.len());
-        let plan = TopicPlan {
-            name: name.to_owned(),
+    ) -> Result<TopicPlan, ClientError> {
+        let brokers = self.client.metadata(Some(&[])).await?.brokers.len();
+        Ok(TopicPlan {
+            name: self.name.to_owned(),
             partitions: Some(i32::try_from(partitions).unwrap_or(i32::MAX)),
             replicas: Some(i16::try_from(replication_factor.min(brokers).max(1)).unwrap_or(i16::MAX)),
             assignment: Vec::new(),
             settings: settings.clone().into_iter().collect(),
-        };
-        if let Err(error) = self.client.create_topic(&plan).await
+        })
+    }
+
+    /// Creates the topic, unless another client is faster, and waits until it is known.
+    pub(super) async fn create(&self, plan: &TopicPlan) -> Result<TopicShape, ClientError> {
+        let name = self.name;
+        if let Err(error) = self.client.create_topic(plan).await
             && error.code() != ErrorCode::TopicAlreadyExists
         {
             return Err(error.about(format_args!("cannot create topic {name}")));

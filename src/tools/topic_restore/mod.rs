@@ -10,6 +10,7 @@
 
 mod batches;
 mod live_topic;
+mod policy_checks;
 
 use std::collections::{BTreeMap, VecDeque};
 use std::ops::ControlFlow;
@@ -95,9 +96,8 @@ impl<'a> TopicRestore<'a> {
             positions.push(self.compare(partition, copy).await?);
         }
         if positions.iter().zip(&backup.logs).any(|(at, copy)| at.1 < copy.offsets.end || at.0 < copy.offsets.start) {
-            let mut settings = backup.settings.clone();
-            settings.extend(WHILE_FILLED.map(|(key, value)| (key.to_owned(), value.to_owned())));
-            self.live.configure(&settings).await?;
+            let sets_start = positions.iter().zip(&backup.logs).any(|(at, copy)| at.0 < copy.offsets.start);
+            Box::pin(self.begin_filling(sets_start)).await?;
         }
         for ((copy, partition), offsets) in backup.logs.iter().zip(0..).zip(positions) {
             self.fill(partition, copy, offsets).await?;
@@ -128,7 +128,11 @@ impl<'a> TopicRestore<'a> {
         let (wanted, replicas) = (backup.logs.len(), backup.replication_factor);
         let TopicShape { id, partitions, replication_factor } = match self.live.describe().await? {
             Some(shape) => shape,
-            None => self.live.create((wanted, replicas), &backup.settings).await?,
+            None => {
+                Box::pin(self.check_new_topic()).await?;
+                let plan = self.live.plan((wanted, replicas), &backup.settings).await?;
+                self.live.create(&plan).await?
+            }
         };
         if id == backup.id {
             return Err(format!("the original topic {name} still exists. Choose another name with --as"));
@@ -144,6 +148,37 @@ impl<'a> TopicRestore<'a> {
             self.restored.notes.push(note);
         }
         Ok(())
+    }
+
+    /// Fails if a topic policy would let the restore create the topic, but not fill it.
+    async fn check_new_topic(&self) -> Result<(), String> {
+        let (backup, client) = (self.backup, &self.live.client);
+        if backup.logs.iter().any(|copy| copy.offsets.end > 0) {
+            let plan = self.live.plan((backup.logs.len(), backup.replication_factor), &self.filling_settings()).await?;
+            policy_checks::check_filling(client, &plan).await?;
+        }
+        if backup.logs.iter().any(|copy| copy.offsets.start > 0) {
+            policy_checks::check_unprotected(client, self.live.name).await?;
+        }
+        Ok(())
+    }
+
+    /// Disables retention and compaction, unless a topic policy would reject a later step.
+    async fn begin_filling(&self, sets_start: bool) -> Result<(), String> {
+        let LiveTopic { client, name } = &self.live;
+        policy_checks::check_settings(client, name, &self.backup.settings, &WHILE_FILLED.map(|(key, _)| key)).await?;
+        if sets_start {
+            policy_checks::check_unprotected(client, name).await?;
+        }
+        let configured = self.live.configure(&self.filling_settings()).await;
+        policy_checks::explain_filling(configured.clone())?;
+        Ok(configured?)
+    }
+
+    fn filling_settings(&self) -> BTreeMap<String, String> {
+        let mut settings = self.backup.settings.clone();
+        settings.extend(WHILE_FILLED.map(|(key, value)| (key.to_owned(), value.to_owned())));
+        settings
     }
 
     /// Refuses a partition unless it holds the first batches of the copy. Returns where it starts and ends.

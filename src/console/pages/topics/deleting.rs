@@ -42,10 +42,13 @@ pub(super) async fn delete_records(visit: Visit) -> PageOutcome {
     let Some((_, error)) = failures.pop() else {
         return PageAnswer::done(visit.topic_link(&topic.name), format!("Deleted records from {done}"));
     };
-    let is_compacted = error.code() == ErrorCode::PolicyViolation;
+    let is_violation = error.code() == ErrorCode::PolicyViolation;
     let mut failure = PageFailure::from(error);
-    if is_compacted {
-        failure.message = "Records can be deleted only from a topic whose cleanup.policy includes delete".into();
+    if is_violation {
+        failure.message =
+            "Records can be deleted only from a topic whose cleanup.policy includes delete, and which no \
+            topic policy protects against deletion"
+                .into();
     } else if failures.len() + 1 < starts.len() {
         failure.message = format!("The deletion succeeded for {done} and failed for the rest. {}", failure.message);
     }

@@ -1,5 +1,5 @@
-//! The list of topics. It takes one Metadata request, two requests to each broker, and one DescribeConfigs request for
-//! the topics on the page.
+//! The list of topics. It takes one Metadata request, two requests to each broker, one DescribeConfigs request for the
+//! topics on the page, and one for the topic policies.
 
 use std::collections::BTreeMap;
 
@@ -49,6 +49,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let shown: Vec<_> =
         table(&visit, &rows, &BTreeMap::new()).shown(&visit).iter().map(|it| it.topic.name.clone()).collect();
     let policies = cleanup_policies(&visit, shown).await;
+    let topic_policies = Box::pin(super::policies::section(&visit, None)).await;
     let table = table(&visit, &rows, &policies)
         .tools(html! { @if internal > 0 {
             a.button.quiet.small href=(switch) {
@@ -68,6 +69,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
             (missing_loads(loads.as_ref().map(|loads| &loads.silent[..])))
             (table)
             @if !rows.is_empty() { small { (COUNT_NOTE) } }
+            (topic_policies)
         })
         .live()
         .show()

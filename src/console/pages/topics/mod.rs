@@ -5,6 +5,7 @@ mod creating;
 mod deleting;
 mod list;
 mod partitions;
+mod policies;
 mod retention;
 mod settings;
 mod shared;

@@ -25,6 +25,7 @@ const COMMON: [&str; 5] =
 pub(super) async fn of_topic(visit: Visit) -> PageOutcome {
     let topic = named_topic(&visit).await?.name;
     let configs = described(&visit, &ConfigResource::Topic(topic.clone())).await?;
+    let policies = Box::pin(super::policies::section(&visit, Some(&topic))).await;
     let mut table = listing(&configs, topic_row);
     if may(&visit, Operation::AlterConfigs, &topic) {
         table = table.column("", |config| {
@@ -43,7 +44,8 @@ pub(super) async fn of_topic(visit: Visit) -> PageOutcome {
             counted(own, "setting")
         ),
     };
-    topic_page(&visit, &topic, "settings").summary(html! { (summary) }).body(table.render(&visit)).show()
+    let body = html! { (policies) (table.render(&visit)) };
+    topic_page(&visit, &topic, "settings").summary(html! { (summary) }).body(body).show()
 }
 
 pub(super) async fn of_broker(visit: Visit) -> PageOutcome {

@@ -81,8 +81,9 @@ rules! {
     KERBEROS Task "kerberos" "Some clients may authenticate with Kerberos, and keytabs are not migrated",
         "Give each new broker a principal for its host name, and a keytab with AES keys. RC4 is not supported.";
     PLUGIN Task "plugin" "The brokers use Java plugins, which Ottla cannot run",
-        "Omit the plugin settings on the target. Check whether ACLs, quotas or the /metrics endpoint can replace the \
-         plugins.";
+        "Omit the plugin settings on the target. Replace create.topic.policy.class.name and \
+         alter.config.policy.class.name with topic policies (`ottla policies`). Check whether ACLs, quotas or the \
+         /metrics endpoint can replace the other plugins.";
     TIERED Task "tiered-storage"
         "The source uses Kafka's tiered storage, whose format Ottla cannot read",
         "The mirror copies the source's tiered data to the target's local disks. Allow extra space and time, because \
