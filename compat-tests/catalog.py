@@ -162,6 +162,12 @@ SUITES = [
           pytest_folder("feature-gate"),
           covers="src/image src/metadata src/api src/base/version.rs src/base/formats.rs compat-tests/harness",
           plain=True),
+    Suite("policies", "topic policies on every way to change a topic; Streams and Connect under the manual's example",
+          pytest_folder("policies"),
+          covers="src/config/topic_policies src/metadata/policies.rs src/metadata/controller src/api/auto_creation.rs "
+                 "src/api/refusals src/api/handlers/delete_records.rs src/tools/policies.rs src/tools/topic_restore "
+                 "src/cli/policies.rs src/cli/policy_rules.rs src/console/pages/topics docs/operate/topic-policies.md",
+          plain=True, short=Part(cases="creation automatic_creation settings deletion commands")),
     Suite("public-api", "flags, settings, metrics, routes, JSON fields and the packages' APIs against their list",
           pytest_folder("public-api"),
           covers="src/exports src/legacy src/build.rs src/cli src/config src/metrics src/admin src/client src/tools "
