@@ -44,6 +44,8 @@ use ottla_wire::{header, refusal};
 
 const METADATA: i16 = 3;
 const SASL_AUTHENTICATE: i16 = 36;
+/// The tag and the form of the length of a GSS-API token. Like Kafka 4, Ottla requires a handshake before it.
+const GSS_TOKEN_START: &[u8] = b"\x60\x82";
 
 /// Handles a frame that is part of a login.
 pub async fn log_in(services: &Arc<Services>, connection: &Arc<Connection>, frame: Bytes) -> DispatchOutcome {
@@ -56,6 +58,9 @@ pub async fn log_in(services: &Arc<Services>, connection: &Arc<Connection>, fram
         SaslState::Greeting { knows_versions } => match header::api_key(&frame) {
             Some(table::API_VERSIONS) if !knows_versions => client.tell_versions(frame).await,
             Some(SASL_HANDSHAKE) => client.shake_hands(frame, None),
+            _ if frame.starts_with(GSS_TOKEN_START) => {
+                client.refuse("the client sent a Kerberos token without a SASL handshake; upgrade its Kafka library")
+            }
             _ => client.refuse("expected a SASL handshake; the client may be configured for PLAINTEXT"),
         },
         SaslState::Session(login) => client.shake_hands(frame, Some(login)),
@@ -201,7 +206,7 @@ impl LoggingIn<'_> {
     /// `None` closes the connection without an error, as Kafka does for a replay, so that the client retries.
     async fn kerberos_step(&self, exchange: &mut KerberosExchange, token: &[u8]) -> Option<SaslStep> {
         // The KDC uses a new key at once. The periodic reload reports a file that cannot be read.
-        if let Some(acceptor) = exchange.with_stale_keytab(token) {
+        if let Some(acceptor) = exchange.with_stale_keytab(token, self.env().wall_ms()) {
             _ = self.env().blocking(move || acceptor.keytab.reload(&|path| std::fs::read(path))).await;
         }
         match exchange.receive(token, self.env().wall_ms()) {

@@ -20,8 +20,8 @@ use ottla_admin::mirrors::{MirrorSource, TopicPatterns};
 use ottla_client::KafkaClient;
 use ottla_config::{ClientSettings, JavaOptions};
 use ottla_security::aws_iam;
-use ottla_security::kerberos::{DEFAULT_KRB5_CONF, krb5_conf_path};
-use ottla_security::listeners::OutgoingSecurity;
+use ottla_security::kerberos::{DEFAULT_KRB5_CONF, TicketSource, krb5_conf_path};
+use ottla_security::listeners::{OutgoingLogin, OutgoingSecurity, outgoing_login};
 use ottla_tools::mirrors::MirrorTopicChoice;
 
 const ACTIONS: &str = "Actions";
@@ -330,8 +330,15 @@ fn read_source(file: &Path) -> Result<MirrorSource, String> {
             files.borrow_mut().insert(path.to_owned(), bytes.clone());
         })
     };
-    ClientSettings::of(&aws_iam::without_login(&settings))
+    let security = ClientSettings::of(&aws_iam::without_login(&settings))
         .and_then(|client| OutgoingSecurity::of_command(&client, &record))
         .map_err(blame)?;
-    Ok(MirrorSource { settings, files: files.into_inner() })
+    let mut files = files.into_inner();
+    // A keytab may also hold the keys of other principals.
+    if let Some(OutgoingLogin::Kerberos(client)) = outgoing_login(&security)
+        && let TicketSource::Keytab(keytab) = &client.source
+    {
+        files.insert(keytab.path.clone(), keytab.encode());
+    }
+    Ok(MirrorSource { settings, files })
 }

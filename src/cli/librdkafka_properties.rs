@@ -74,8 +74,9 @@ pub(super) fn translate(
         let (user, password) = (quoted(&user), quoted(&password));
         add("sasl.jaas.config", format!("{SECURITY_PACKAGE}.{module} required username={user} password={password};"));
     } else if is_kerberos(&mechanism, entries) {
-        let options = match literal("sasl.kerberos.keytab").zip(literal("sasl.kerberos.principal")) {
-            Some((keytab, name)) => format!("useKeyTab=true keyTab={} principal={}", quoted(&keytab), quoted(&name)),
+        let name = literal("sasl.kerberos.principal").unwrap_or_else(|| "kafkaclient".into());
+        let options = match literal("sasl.kerberos.keytab") {
+            Some(keytab) => format!("useKeyTab=true keyTab={} principal={}", quoted(&keytab), quoted(&name)),
             None => "useTicketCache=true".to_owned(),
         };
         add("sasl.jaas.config", format!("com.sun.security.auth.module.Krb5LoginModule required {options};"));

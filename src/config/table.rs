@@ -1296,8 +1296,8 @@ settings! {
             Ignored(NO_RELOGIN),
             "The path to the kinit command.";
         "sasl.kerberos.min.time.before.relogin" sasl_kerberos_min_time_before_relogin: i64 = "60000", Any, PerBroker,
-            Ignored(NO_RELOGIN),
-            "The minimum time between Kerberos logins, in milliseconds.";
+            Yes,
+            "How long to wait before the next Kerberos login after the KDC has rejected the keytab, in milliseconds.";
         "sasl.kerberos.principal.to.local.rules"
             sasl_kerberos_principal_to_local_rules: Vec<String> = "DEFAULT", Distinct,
             PerBroker, Yes,

@@ -27,8 +27,8 @@ const ACCEPT_WORK: Duration = Duration::from_micros(15);
 
 /// Maximum number of rate-limited connections that wait for a delayed close. Further ones are closed at once.
 const DELAYED_CLOSES_MAX: usize = 1000;
-/// Some load balancers send the header only with the client's first bytes.
-const HEADER_TIMEOUT: Duration = opening::LOGIN_TIMEOUT;
+/// Until its header arrives, a connection counts towards no per-address limit.
+const HEADER_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// One listener's accept loop.
 pub(super) struct Acceptor {
@@ -105,12 +105,16 @@ impl Acceptor {
 
     /// Reads the header in a task of its own. Until then, the connection counts towards `max.connections` only.
     fn admit_proxied(self: &Arc<Self>, mut stream: Box<dyn Duplex>, proxy: SocketAddr) {
-        let slot = self.shared.slots.take(&self.bound.name, proxy.ip().to_canonical(), usize::MAX);
+        let Some(slot) = self.shared.slots.take(&self.bound.name, proxy.ip().to_canonical(), usize::MAX) else {
+            return;
+        };
+        let used = slot.used();
         let (acceptor, mut phase) = (Arc::clone(self), self.shared.phase.subscribe());
         self.shared.env.spawn(async move {
             let header = tokio::select! {
                 biased;
                 () = connection::reached(&mut phase, NetworkPhase::Draining) => return,
+                () = used.must_close() => return,
                 header = acceptor.shared.env.timeout(HEADER_TIMEOUT, read_proxy_header(&mut stream)) => header,
             };
             drop(slot);

@@ -10,7 +10,6 @@ use tokio::io::{AsyncRead, AsyncReadExt};
 
 const TEXT_START: &[u8; 4] = b"PROX";
 const TEXT_BYTES_MAX: usize = 107;
-const BINARY_START: &[u8; 4] = b"\r\n\r\n";
 /// The signature, the command, the address family, and the length of the rest.
 const BINARY_FIXED_BYTES: usize = 16;
 
@@ -30,11 +29,13 @@ pub async fn read_proxy_header(stream: &mut (impl AsyncRead + Unpin)) -> io::Res
             v1::Addresses::Unknown => None,
         });
     }
-    if header != BINARY_START {
+    if v2::PROTOCOL_PREFIX.starts_with(&header) {
+        header.resize(BINARY_FIXED_BYTES, 0);
+        stream.read_exact(&mut header[4..]).await?;
+    }
+    if !header.starts_with(v2::PROTOCOL_PREFIX) {
         return Err(invalid("the connection does not begin with a header".into()));
     }
-    header.resize(BINARY_FIXED_BYTES, 0);
-    stream.read_exact(&mut header[4..]).await?;
     header.resize(BINARY_FIXED_BYTES + usize::from(u16::from_be_bytes([header[14], header[15]])), 0);
     stream.read_exact(&mut header[BINARY_FIXED_BYTES..]).await?;
     let parsed = v2::Header::try_from(&header[..]).map_err(|why| invalid(format!("invalid header: {why}")))?;

@@ -23,6 +23,7 @@ use tokio::sync::{Semaphore, mpsc};
 use super::limits::ListenerLimits;
 use super::stats::Counter;
 use super::*;
+use ottla_base::env::Duplex;
 use ottla_base::env::Net;
 use ottla_config::{Config, Sources};
 use ottla_wire::reply::{Body, Response, ResponseTo};

@@ -4,18 +4,21 @@
 //! in use.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 
 use ottla_base::env::Env;
 use ottla_security::kerberos::{
-    InitialResponse, KerberosClient, KerberosName, KerberosTicket, Keytab, TicketSource, cached_ticket,
+    InitialResponse, KerberosClient, KerberosName, KerberosTicket, Keytab, TicketSource, cached_ticket, kdc_error_code,
 };
 
 const KDC_TIMEOUT: Duration = Duration::from_secs(3);
 /// Tickets of Active Directory list the user's groups, and are limited to 64 KB.
 const RESPONSE_BYTES_MAX: u32 = 256 << 10;
+const UNKNOWN_SERVICE: i64 = 7;
+const KDC_UNAVAILABLE: i64 = 29;
 /// The pause after a failure, so that a wrong key does not flood the KDC.
 const FAILURE_PAUSE: Duration = Duration::from_millis(500);
 
@@ -28,7 +31,7 @@ pub(super) async fn service_ticket(
     let service = client.service_at(host)?;
     let held = client.tickets.lock().get(&service).filter(|ticket| env.wall_ms() < ticket.end_ms).cloned();
     if let Some(ticket) = &held
-        && (env.wall_ms() < ticket.renew_ms || client.turn.available_permits() == 0)
+        && (env.wall_ms() < ticket.renew_ms.load(Ordering::Relaxed) || client.turn.available_permits() == 0)
     {
         return Ok(Arc::clone(ticket));
     }
@@ -37,13 +40,6 @@ pub(super) async fn service_ticket(
     match held {
         Some(ticket) => Ok(ticket),
         None => renewal.await.map_err(|why| why.to_string())?,
-    }
-}
-
-/// Discards the ticket that a broker has rejected, since the broker's key may have changed.
-pub(super) fn forget(client: &KerberosClient, host: &str) {
-    if let Ok(service) = client.service_at(host) {
-        client.tickets.lock().remove(&service);
     }
 }
 
@@ -63,14 +59,17 @@ async fn renew(env: Env, client: Arc<KerberosClient>, service: KerberosName) -> 
     let fetched = async {
         let granting = granting_ticket(&env, &client).await?;
         let exchange = client.service_request(&granting, service.clone(), env.wall_ms());
-        exchange.service_response(&granting, &send(&env, &client, &exchange.request).await?)
+        let response = send(&env, &client, &exchange.request).await?;
+        if kdc_error_code(&response).is_some_and(|code| code != UNKNOWN_SERVICE) {
+            granting.renew_ms.store(0, Ordering::Relaxed);
+        }
+        exchange.service_response(&granting, &response)
     };
     match fetched.await {
         Ok(ticket) => Ok(keep(&env, &client, service, ticket)),
         Err(why) => {
             let why = format!("cannot obtain a Kerberos ticket for {service}: {why}");
             tracing::warn!("{why}");
-            client.tickets.lock().remove(&client.ticket_granting_service());
             env.sleep(FAILURE_PAUSE).await;
             Err(why)
         }
@@ -97,6 +96,7 @@ async fn granting_ticket(env: &Env, client: &KerberosClient) -> Result<Arc<Kerbe
 }
 
 async fn authenticate(env: &Env, client: &KerberosClient, keytab: &Keytab) -> Result<KerberosTicket, String> {
+    client.check_relogin(keytab, env.wall_ms())?;
     let mut preauthentication = None;
     loop {
         let exchange = client.initial_request(keytab, preauthentication, env.wall_ms());
@@ -113,7 +113,7 @@ async fn authenticate(env: &Env, client: &KerberosClient, keytab: &Keytab) -> Re
 }
 
 fn fresh(env: &Env, client: &KerberosClient, service: &KerberosName) -> Option<Arc<KerberosTicket>> {
-    client.tickets.lock().get(service).filter(|ticket| env.wall_ms() < ticket.renew_ms).cloned()
+    client.tickets.lock().get(service).filter(|ticket| env.wall_ms() < ticket.renew_ms.load(Ordering::Relaxed)).cloned()
 }
 
 fn keep(env: &Env, client: &KerberosClient, service: KerberosName, ticket: KerberosTicket) -> Arc<KerberosTicket> {
@@ -126,9 +126,16 @@ fn keep(env: &Env, client: &KerberosClient, service: KerberosName, ticket: Kerbe
 /// The response of the first KDC that responds.
 async fn send(env: &Env, client: &KerberosClient, request: &[u8]) -> Result<Vec<u8>, String> {
     let mut failures = Vec::new();
-    for (host, port) in &client.kdcs {
+    let from_preferred = client.kdcs.iter().enumerate().cycle().skip(client.preferred_kdc.load(Ordering::Relaxed));
+    for (index, (host, port)) in from_preferred.take(client.kdcs.len()) {
         match env.timeout(KDC_TIMEOUT, send_to(env, host, *port, request)).await {
-            Some(Ok(response)) => return Ok(response),
+            Some(Ok(response)) if kdc_error_code(&response) == Some(KDC_UNAVAILABLE) => {
+                failures.push(format!("{host}:{port}: the service is unavailable"));
+            }
+            Some(Ok(response)) => {
+                client.preferred_kdc.store(index, Ordering::Relaxed);
+                return Ok(response);
+            }
             Some(Err(why)) => failures.push(format!("{host}:{port}: {why}")),
             None => failures.push(format!("{host}:{port}: timed out")),
         }

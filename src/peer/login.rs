@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::io;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -87,7 +88,9 @@ pub async fn log_in_with_kerberos(
     connection.shake_hands(GSSAPI).await?;
     let ticket = Box::pin(kerberos::service_ticket(env, client, host)).await.map_err(refused)?;
     let login = KerberosLogin::new(&ticket, env.wall_ms()).map_err(refused)?;
-    let offer = connection.token(login.first_token.clone()).await.inspect_err(|_| kerberos::forget(client, host))?;
+    let offer = connection.token(login.first_token.clone()).await;
+    // The broker's key may have changed. The ticket stays in use until another one has arrived.
+    let offer = offer.inspect_err(|_| ticket.renew_ms.store(0, Ordering::Relaxed))?;
     connection.token(login.last_token(&offer).map_err(refused)?).await?;
     Ok(connection.session())
 }

@@ -56,6 +56,18 @@ pub struct TokenRefusal {
     why: String,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum TokenKind {
+    Access,
+    Id,
+}
+
+/// The holder of an OIDC ID token that the provider has issued to `client_id`. The error is for the log.
+pub fn id_token_holder(rules: &TokenRules, token: &str, client_id: &str, now_ms: i64) -> Result<TokenHolder, String> {
+    let rules = TokenRules { audiences: vec![client_id.into()], ..rules.clone() };
+    rules.check(token, now_ms, TokenKind::Id).map_err(|refusal| refusal.why)
+}
+
 fn invalid(why: impl Into<String>) -> TokenRefusal {
     TokenRefusal { status: "invalid_token", why: why.into() }
 }
@@ -76,10 +88,10 @@ fn words(claim: &Value) -> Vec<&str> {
 impl TokenRules {
     /// The holder of a token that came without SASL; the error is for the log.
     pub fn holder(&self, token: &str, now_ms: i64) -> Result<TokenHolder, String> {
-        self.check(token, now_ms).map_err(|refusal| refusal.why)
+        self.check(token, now_ms, TokenKind::Access).map_err(|refusal| refusal.why)
     }
 
-    fn check(&self, token: &str, now_ms: i64) -> Result<TokenHolder, TokenRefusal> {
+    fn check(&self, token: &str, now_ms: i64, kind: TokenKind) -> Result<TokenHolder, TokenRefusal> {
         let parts: Vec<&str> = token.split('.').collect();
         let &[head, claims, signature] = parts.as_slice() else {
             return Err(invalid("the token is not a three-part JWT"));
@@ -102,10 +114,10 @@ impl TokenRules {
                 keys.verify(algorithm, header["kid"].as_str(), signed.as_bytes(), &signature).map_err(invalid)?;
             }
         }
-        self.check_claims(&claims, now_ms)
+        self.check_claims(&claims, now_ms, kind)
     }
 
-    fn check_claims(&self, claims: &Value, now_ms: i64) -> Result<TokenHolder, TokenRefusal> {
+    fn check_claims(&self, claims: &Value, now_ms: i64, kind: TokenKind) -> Result<TokenHolder, TokenRefusal> {
         let expires_ms = time_ms(claims, "exp").ok_or_else(|| invalid("the token has no valid exp claim"))?;
         if now_ms >= expires_ms.saturating_add(self.skew_ms) {
             return Err(invalid("the token has expired"));
@@ -135,7 +147,8 @@ impl TokenRules {
         }
         let user = claims[&self.subject_claim].as_str().map(trim).filter(|user| !user.is_empty());
         let user = match strimzi {
-            Some(strimzi) => strimzi.user(claims).map_err(invalid)?,
+            Some(strimzi) if kind == TokenKind::Id => strimzi.user(claims).map_err(invalid)?,
+            Some(strimzi) => strimzi.check_type(claims).and_then(|()| strimzi.user(claims)).map_err(invalid)?,
             None => user.ok_or_else(|| invalid(format!("the token has no {} claim", self.subject_claim)))?.to_owned(),
         };
         let groups =
@@ -194,7 +207,7 @@ impl BearerServer {
         let Some((acts_as, token)) = std::str::from_utf8(message).ok().and_then(parts) else {
             return malformed("the client's message does not conform to RFC 7628");
         };
-        match self.rules.check(token, now_ms) {
+        match self.rules.check(token, now_ms, TokenKind::Access) {
             Ok(holder) if !acts_as.is_empty() && acts_as != holder.user => BearerStep::Refused {
                 why: "the authorization ID does not match the token's principal".into(),
                 told: Some(format!("Authentication failed: the token is for {}, not for {acts_as}", holder.user)),
@@ -323,7 +336,7 @@ mod tests {
             let (mut rules, mut claims) = (rules(None), claims());
             change(&mut rules);
             edit(&mut claims);
-            rules.check(&unsigned(&claims), NOW_MS).map_err(|refused| refused.why)
+            rules.check(&unsigned(&claims), NOW_MS, TokenKind::Access).map_err(|refused| refused.why)
         };
         let same = |_: &mut Value| {};
         assert_eq!(check(|rules| rules.issuer = Some("me".into()), same), Ok(holder()));
@@ -346,7 +359,7 @@ mod tests {
         let keys = TokenKeys::new("file:/keys".into());
         assert_eq!(keys.replace(&sample("jwks.json")), Ok(1));
         let token = String::from_utf8(sample("token.jwt")).unwrap();
-        assert_eq!(rules(Some(keys)).check(token.trim(), NOW_MS), Ok(holder()));
+        assert_eq!(rules(Some(keys)).check(token.trim(), NOW_MS, TokenKind::Access), Ok(holder()));
     }
 
     #[test]
@@ -361,13 +374,19 @@ mod tests {
         let keys = TokenKeys::new("file:/keys".into());
         assert_eq!(keys.replace(document.to_string().as_bytes()), Ok(2));
         let rules = rules(Some(keys.clone()));
-        assert_eq!(rules.check(String::from_utf8(sample("token.jwt")).unwrap().trim(), NOW_MS), Ok(holder()));
+        assert_eq!(
+            rules.check(String::from_utf8(sample("token.jwt")).unwrap().trim(), NOW_MS, TokenKind::Access),
+            Ok(holder())
+        );
         let check = |header: Value, edit: fn(&mut Value)| {
             let mut claims = claims();
             edit(&mut claims);
             let text = format!("{}.{}", part(&header), part(&claims));
             let token = format!("{text}.{}", BASE64_URL.encode(pair.sign(text.as_bytes())));
-            rules.check(&token, NOW_MS).map(|holder| holder.user).unwrap_or_else(|refused| refused.why)
+            rules
+                .check(&token, NOW_MS, TokenKind::Access)
+                .map(|holder| holder.user)
+                .unwrap_or_else(|refused| refused.why)
         };
         let header = || json!({ "alg": "EdDSA", "kid": "ed" });
         assert_eq!(check(header(), |claims| claims["iat"] = json!(NOW_MS / 1000 + 120)), "alice");
@@ -408,8 +427,8 @@ mod tests {
             format!("{text}.{}", BASE64_URL.encode(signature))
         };
         let rules = rules(Some(keys));
-        let why = |token: &str| rules.check(token, NOW_MS).unwrap_err().why;
-        assert_eq!(rules.check(&signed("ES256", "one", &claims()), NOW_MS), Ok(holder()));
+        let why = |token: &str| rules.check(token, NOW_MS, TokenKind::Access).unwrap_err().why;
+        assert_eq!(rules.check(&signed("ES256", "one", &claims()), NOW_MS, TokenKind::Access), Ok(holder()));
         assert!(why(&signed("ES256", "two", &claims())).contains("no key with ID \"two\""));
         assert!(why(&signed("HS256", "one", &claims())).contains("is invalid"));
         assert!(why(&signed("none", "one", &claims())).contains("is invalid"));

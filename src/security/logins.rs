@@ -156,7 +156,8 @@ impl<'a> LoginReader<'a> {
         let settings = config.on_listener(listener, Some(mechanism_name));
         let login = if mechanism_name == GSSAPI {
             // A node that is alone needs no KDC, so an error is fatal only where `Missing` is.
-            let entries = self.of_listener(config, listener, GSSAPI)?;
+            let entries = self.of_listener(config, listener, GSSAPI);
+            let entries = entries.map_err(|_| told("GSSAPI is the default, but has no JAAS configuration".into()))?;
             match KerberosModule::find(&entries, self.around).map_err(told)?.client(&settings, true) {
                 Ok(client) => return Ok(OutgoingLogin::Kerberos(Arc::new(client))),
                 Err(why) => Credentials::Missing(why),

@@ -30,12 +30,12 @@ const HONOURED: &str = "access.token.is.jwt access.token.location audience check
     force.jsonpath.username.extraction http.retries http.retry.pause.millis jwks.endpoint.uri jwks.expiry.seconds \
     jwks.ignore.key.use jwks.refresh.min.pause.seconds jwks.refresh.seconds read.timeout.seconds scope \
     server.bearer.token ssl.secure.random.implementation ssl.truststore.certificates ssl.truststore.location \
-    ssl.truststore.password ssl.truststore.type token.endpoint.uri username.claim username.prefix valid.issuer.uri";
+    ssl.truststore.password ssl.truststore.type token.endpoint.uri username.claim username.prefix valid.issuer.uri \
+    include.accept.header crypto.provider.bouncycastle crypto.provider.bouncycastle.position";
 /// Options that are honoured only with their default value.
-const FIXED: [(&str, &str); 4] = [
+const FIXED: [(&str, &str); 3] = [
     ("client.assertion.type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"),
     ("enable.metrics", "false"),
-    ("include.accept.header", "true"),
     ("ssl.endpoint.identification.algorithm", "https"),
 ];
 /// The library's other options. They are listed so that a system property or a variable that sets one is noticed.
@@ -61,6 +61,8 @@ pub struct StrimziRules {
     /// How long keys are trusted after they were fetched.
     pub(super) keys_expiry_ms: i64,
     pub(super) ignores_key_use: bool,
+    /// The options for fetching keys, so that a dynamic change of one is noticed.
+    fetch_options: Vec<(String, Secret)>,
     checks_type: bool,
     /// The claims that may hold the user name, in the order in which they are tried, with their prefixes.
     usernames: Vec<(UsernameClaim, String)>,
@@ -125,7 +127,13 @@ impl<'a> StrimziOptions<'a> {
         }
         let basic = self.get("client.id").zip(self.get("client.secret")).map(|(id, secret)| basic(id, secret));
         let bearer = self.get("server.bearer.token").map(|token| Secret(format!("Bearer {token}").into_bytes()));
+        let is_for_fetching =
+            |name: &str| ["ssl.", "jwks.", "http.", "connect.", "read."].iter().any(|it| name.starts_with(it));
+        let fetch_options = self.values.iter().filter(|(name, _)| is_for_fetching(name));
         Ok(StrimziRules {
+            fetch_options: fetch_options
+                .map(|(name, value)| (name.clone(), Secret(value.clone().into_bytes())))
+                .collect(),
             authorization: bearer.or(basic),
             fails_fast: self.switch("fail.fast", true)?,
             refresh_pause: Duration::from_secs(self.number("jwks.refresh.min.pause.seconds", 1)?.max(1).into()),
@@ -193,7 +201,7 @@ impl<'a> StrimziOptions<'a> {
         let access = WebAccess::to(url, &self.values, self.around.java, self.around.read_file);
         let mut access = access.map_err(|why| format!("invalid {PREFIX}ssl.* options for {PREFIX}{name}: {why}"))?;
         let seconds = |name| self.number(name, 60).map(|it| Duration::from_secs(if it == 0 { 60 } else { it.into() }));
-        access.timeout = seconds("connect.timeout.seconds")? + seconds("read.timeout.seconds")?;
+        access.timeout = seconds("connect.timeout.seconds")?.max(seconds("read.timeout.seconds")?);
         let (retries, pause_ms) = (self.number("http.retries", 0)?, self.number("http.retry.pause.millis", 0)?.max(10));
         Ok((url.to_owned(), access.retrying(pause_ms.into(), i64::from(pause_ms).saturating_mul(retries.into()))))
     }
@@ -222,11 +230,15 @@ impl<'a> StrimziOptions<'a> {
 }
 
 impl StrimziRules {
-    /// Checks the token's type, and returns its user. The error is for the log.
-    pub(super) fn user(&self, claims: &Value) -> Result<String, String> {
+    /// The errors of this and of `user` are for the log.
+    pub(super) fn check_type(&self, claims: &Value) -> Result<(), String> {
         if self.checks_type && claims.get("typ").or(claims.get("token_type")).is_none_or(|kind| kind != "Bearer") {
             return Err(format!("the token's typ claim is not Bearer; see {PREFIX}check.access.token.type"));
         }
+        Ok(())
+    }
+
+    pub(super) fn user(&self, claims: &Value) -> Result<String, String> {
         for (claim, prefix) in &self.usernames {
             let value = match claim {
                 UsernameClaim::Name(name) => claims.get(name),
@@ -294,6 +306,6 @@ mod tests {
         assert_eq!(rules.user(&json!({"typ": "Bearer", "user": {"name": " a "}, "client_id": "b"})).unwrap(), "a");
         assert_eq!(rules.user(&json!({"token_type": "Bearer", "client_id": 7})).unwrap(), "client-7");
         assert!(rules.user(&json!({"typ": "Bearer", "sub": "a"})).is_err());
-        assert!(rules.user(&json!({"typ": "ID", "token_type": "Bearer", "client_id": "b"})).is_err());
+        assert!(rules.check_type(&json!({"typ": "ID", "token_type": "Bearer", "client_id": "b"})).is_err());
     }
 }

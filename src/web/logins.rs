@@ -20,7 +20,7 @@ use ottla_base::ids::WallMillis;
 use ottla_broker::principal::Principal;
 use ottla_config::ClientCertificates;
 use ottla_security::Secret;
-use ottla_security::bearer::TokenRules;
+use ottla_security::bearer::{TokenRules, id_token_holder};
 use ottla_security::listeners::EnabledMechanism;
 use ottla_security::sasl::{SaslMechanism, WRONG_CREDENTIALS};
 use ottla_security::scram::{PasswordClaim, ScramCredential, ScramMechanism};
@@ -280,7 +280,7 @@ impl WebLogins {
         let rules = rules.filter(|rules| rules.keys.is_some() || self.believes_unsigned);
         let now_ms = self.services.env.wall_ms();
         let holders = rules.map(|rules| match audience {
-            Some(id) => TokenRules { audiences: vec![id.into()], ..TokenRules::clone(rules) }.holder(token, now_ms),
+            Some(id) => id_token_holder(rules, token, id, now_ms),
             None => rules.holder(token, now_ms),
         });
         let holder = holders

@@ -34,6 +34,9 @@ ACL_FLAGS = ("--principal User:@b | --operation all => --operation read | --oper
 COLUMNS = "--timestamps | --offsets | --headers | --keys"
 FAULT = "--count 2 | --until-cleared | --node 2 | --client-id other"
 SCHEMA, FORMAT = "schemas register @ string.avsc", "storage format --data-dir @ -t AAAAAAAAAAAAAAAAAAAAAQ"
+POLICY = "policies create @ --topics @ --exclude @c"
+RULES = ("--exclude @b | --partitions ..9 => --partitions ..8 | --replication-factor ..3 | --range retention.ms=1h.."
+         " | --allow cleanup.policy=delete | --deletion-protection")
 DEAD = "topics create @ @-out; produce @ -f dead.jsonl --json"
 
 EXAMPLES = [
@@ -162,6 +165,9 @@ EXAMPLES = [
     Example("schemas check plain schema.txt", "--type avro"),
     Example("schemas check @ outer.avsc", "--reference Inner=inner"),
     Example("schemas check avro-value int.avsc", "--against 7 !"),
+    Example("policies create @ --topics @ --partitions ..9", f"--topics @b | {RULES}", after="policies describe @"),
+    Example("policies set @ --partitions ..9", f"--topics @b | {RULES} | --unset exclude", POLICY, "policies describe @"),
+    Example("policies delete @", "--yes", POLICY),
     Example("schemas delete @", "--yes", SCHEMA),
     Example("schemas delete @ -y", "--permanent", SCHEMA),
     Example("schemas compatibility @", "--set NONE | --reset", f"{SCHEMA}; schemas compatibility @ --set FULL"),

@@ -32,6 +32,8 @@ ARGUMENTS = {
     "encryption rotate": "t", "encryption retire": "t", "redrive": "t --dry-run",
     "restore-topic": "backup --topic t", "schemas show": "s", "schemas register": "s s.avsc",
     "schemas check": "s s.avsc", "schemas delete": "s",
+    "policies describe": "p", "policies create": "p --topics policed", "policies set": "p --partitions ..5",
+    "policies delete": "p",
     "docs": "apis", "completion": "bash", "verify": "backup", "dump": "backup", "restore": "missing restored",
     "backup": "copy", "import": "missing", "export": "missing", "storage format": "-t AAAAAAAAAAAAAAAAAAAAAQ",
     "storage feature-dependencies": "-f metadata.version=7",

@@ -18,6 +18,8 @@ use ottla_base::timestamps::timestamp_text;
 const OFFER: [u8; 4] = [NO_SECURITY_LAYER, 1, 0, 0];
 /// The channel bindings with their length, and the flags.
 const GSS_CHECKSUM_BYTES_MIN: usize = 24;
+const GSS_FLAGS_AT: usize = 20;
+const GSS_MUTUAL: u8 = 2;
 
 /// The Kerberos settings of one listener.
 #[derive(Debug)]
@@ -74,11 +76,11 @@ impl KerberosExchange {
     }
 
     /// Returns the acceptor if `token` has a ticket for a key version that its keytab did not have when it was read.
-    pub fn with_stale_keytab(&self, token: &[u8]) -> Option<Arc<KerberosAcceptor>> {
+    pub fn with_stale_keytab(&self, token: &[u8], now_ms: i64) -> Option<Arc<KerberosAcceptor>> {
         let is_first = matches!(self.state, AcceptorState::AwaitingTicket);
         let ticket = ApRequest::decode(tokens::context_message(AP_REQUEST, token).filter(|_| is_first)?)?.ticket;
         let has_key = self.acceptor.keytab.key(ticket.encryption_type, ticket.key_version).is_some_and(|(_, is)| is);
-        (!has_key).then(|| Arc::clone(&self.acceptor))
+        (!has_key && self.acceptor.keytab.claim_early_reload(now_ms)).then(|| Arc::clone(&self.acceptor))
     }
 
     pub fn receive(&mut self, token: &[u8], now_ms: i64) -> KerberosStep {
@@ -116,7 +118,8 @@ impl KerberosExchange {
             return Ok(KerberosStep::Replayed(format!("principal {}: the request is a replay", ticket.client)));
         }
         let context = AcceptedContext { client: ticket.client, key };
-        if !request.wants_reply {
+        // Java also reads this from the checksum, and not from the unauthenticated options of the request.
+        if proof.checksum.is_some_and(|(_, flags)| flags[GSS_FLAGS_AT] & GSS_MUTUAL == 0) {
             return Ok(self.offer(context, proof.sequence.unwrap_or(0)));
         }
         self.state = AcceptorState::Replied(context);

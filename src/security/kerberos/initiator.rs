@@ -5,6 +5,7 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use super::asn1::{self, Asn1};
 use super::messages::{
@@ -16,6 +17,8 @@ use super::{CipherKey, KerberosName, KerberosRealms, Keytab};
 
 const AS_REQUEST: u8 = 10;
 const TGS_REQUEST: u8 = 12;
+const CLIENT_REVOKED: i64 = 18;
+const PREAUTHENTICATION_FAILED: i64 = 24;
 const PREAUTHENTICATION_REQUIRED: i64 = 25;
 /// The requested lifetime. The KDC usually shortens it.
 const LIFETIME_MS: i64 = 24 * 3_600_000;
@@ -28,6 +31,8 @@ pub struct KerberosClient {
     pub source: TicketSource,
     /// The hosts and ports of the KDCs of the client's realm.
     pub kdcs: Vec<(String, u16)>,
+    /// The index of the KDC that responded last.
+    pub preferred_kdc: AtomicUsize,
     /// By service. It is never locked across I/O.
     pub tickets: parking_lot::Mutex<BTreeMap<KerberosName, Arc<KerberosTicket>>>,
     /// One exchange with the KDC at a time.
@@ -38,6 +43,8 @@ pub struct KerberosClient {
     pub(super) encryption_types: Vec<i64>,
     /// `sasl.kerberos.ticket.renew.window.factor`.
     pub(super) renew_factor: f64,
+    /// `sasl.kerberos.min.time.before.relogin`.
+    pub(super) relogin_pause_ms: i64,
 }
 
 /// Where the ticket-granting ticket comes from.
@@ -52,7 +59,7 @@ pub enum TicketSource {
 #[derive(Debug)]
 pub struct KerberosTicket {
     pub client: KerberosName,
-    pub renew_ms: i64,
+    pub renew_ms: AtomicI64,
     pub end_ms: i64,
     pub(super) key: CipherKey,
     pub(super) encoded: Vec<u8>,
@@ -99,6 +106,18 @@ impl KerberosClient {
         Ok(KerberosName { parts: vec![self.service_name.clone(), host], realm: own.clone() })
     }
 
+    /// Fails if the KDC has rejected the keytab recently. Repeated attempts can lock an Active Directory account.
+    pub fn check_relogin(&self, keytab: &Keytab, now_ms: i64) -> Result<(), String> {
+        match now_ms.saturating_sub(keytab.rejected_ms.load(Ordering::Relaxed)) >= self.relogin_pause_ms.min(now_ms) {
+            true => Ok(()),
+            false => Err(format!(
+                "the KDC recently rejected the key of {}. The next attempt is made when the keytab changes, or after \
+                 sasl.kerberos.min.time.before.relogin",
+                self.principal
+            )),
+        }
+    }
+
     /// The AS-REQ. `preauthentication` is the encryption type that the KDC has asked for, if any.
     pub fn initial_request(&self, keytab: &Keytab, preauthentication: Option<i64>, now_ms: i64) -> KdcExchange<'_> {
         let types = Vec::from_iter(self.encryption_types.iter().copied().filter(|it| keytab.key(*it, 0).is_some()));
@@ -133,6 +152,9 @@ impl KerberosClient {
 
 impl KdcExchange<'_> {
     pub fn initial_response(&self, keytab: &Keytab, response: &[u8]) -> Result<InitialResponse, String> {
+        if matches!(kdc_error_code(response), Some(CLIENT_REVOKED | PREAUTHENTICATION_FAILED)) {
+            keytab.rejected_ms.store(self.now_ms, Ordering::Relaxed);
+        }
         if let Some((PREAUTHENTICATION_REQUIRED, hints)) = kdc_error(response) {
             let is_usable = |it: &i64| self.client.encryption_types.contains(it) && keytab.key(*it, 0).is_some();
             let usable = preauthentication_types(hints).unwrap_or_default().into_iter().find(is_usable);
@@ -187,7 +209,7 @@ impl KdcExchange<'_> {
         }
         let renew_ms = self.now_ms + ((end_ms - self.now_ms) as f64 * self.client.renew_factor) as i64;
         let key = CipherKey::new(encryption_type, key)?;
-        Ok(KerberosTicket { client, renew_ms, end_ms, key, encoded: encoded.to_vec() })
+        Ok(KerberosTicket { client, renew_ms: renew_ms.into(), end_ms, key, encoded: encoded.to_vec() })
     }
 
     /// RFC 4120, section 7.5.9.
@@ -247,6 +269,11 @@ fn kdc_request(kind: u8, preauthentication: Option<(u8, Vec<u8>)>, body: Vec<u8>
     let data = |(kind, value): (u8, Vec<u8>)| asn1::fields(&[(1, asn1::integer(kind)), (2, asn1::bytes(&value))]);
     let list = preauthentication.map(|it| asn1::items([data(it)])).unwrap_or_default();
     asn1::message(kind, &[(1, asn1::integer(PROTOCOL_VERSION)), (2, asn1::integer(kind)), (3, list), (4, body)])
+}
+
+/// The error code, if a response of the KDC is an error.
+pub fn kdc_error_code(response: &[u8]) -> Option<i64> {
+    kdc_error(response).map(|(code, _)| code)
 }
 
 /// The code and the additional data of a `KRB-ERROR`.

@@ -5,20 +5,30 @@
 use std::cmp::Reverse;
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicI64, Ordering};
 
 use arc_swap::ArcSwap;
-use bytes::Buf;
+use bytes::{Buf, BufMut};
+use parking_lot::Mutex;
 
 use super::{CipherKey, KerberosName, encryption_type_name};
 use crate::material::ReadFile;
+
+/// Unauthenticated clients can cause the file to be read, but not more often than this.
+const EARLY_RELOAD_PAUSE_MS: u64 = 100;
 
 /// The keys of a principal, which change when the file is read again.
 #[derive(Debug)]
 pub struct Keytab {
     pub(super) principal: KerberosName,
-    path: String,
+    pub path: String,
     /// The highest version first.
     keys: ArcSwap<Vec<(u32, CipherKey)>>,
+    /// Held while the file is read, so that older contents never replace newer ones.
+    reading: Mutex<()>,
+    early_reload_ms: AtomicI64,
+    /// When the KDC last rejected these keys; 0 if it has not.
+    pub(super) rejected_ms: AtomicI64,
 }
 
 struct KeytabEntry<'a> {
@@ -30,16 +40,49 @@ struct KeytabEntry<'a> {
 
 impl Keytab {
     pub fn read(path: &str, principal: KerberosName, read_file: ReadFile<'_>) -> Result<Keytab, String> {
-        let keytab = Keytab { principal, path: path.to_owned(), keys: ArcSwap::default() };
+        let (keys, reading, early_reload_ms, rejected_ms) = Default::default();
+        let keytab = Keytab { principal, path: path.to_owned(), keys, reading, early_reload_ms, rejected_ms };
         keytab.reload(read_file)?;
         Ok(keytab)
     }
 
     /// Reads the file again. Returns true if the keys have changed.
     pub fn reload(&self, read_file: ReadFile<'_>) -> Result<bool, String> {
+        let _reading = self.reading.lock();
         let keys = read_file(&self.path).map_err(|why| why.to_string()).and_then(|bytes| self.keys_in(&bytes));
         let keys = Arc::new(keys.map_err(|why| format!("keytab {}: {why}", self.path))?);
-        Ok(self.keys.swap(Arc::clone(&keys)) != keys)
+        let has_changed = self.keys.swap(Arc::clone(&keys)) != keys;
+        if has_changed {
+            self.rejected_ms.store(0, Ordering::Relaxed);
+        }
+        Ok(has_changed)
+    }
+
+    /// A keytab file with only this principal's usable keys.
+    pub fn encode(&self) -> Vec<u8> {
+        let mut file = vec![5, 2];
+        for (version, key) in self.keys.load().iter() {
+            let mut entry = (self.principal.parts.len() as u16).to_be_bytes().to_vec();
+            for text in std::iter::once(&self.principal.realm).chain(&self.principal.parts) {
+                entry.put_u16(text.len() as u16);
+                entry.put_slice(text.as_bytes());
+            }
+            // The name type, the time of writing, and the low byte of the version.
+            entry.put_slice(&[0, 0, 0, 1, 0, 0, 0, 0, *version as u8]);
+            entry.put_u16(key.encryption_type() as u16);
+            entry.put_u16(key.0.key().len() as u16);
+            entry.put_slice(key.0.key());
+            entry.put_u32(*version);
+            file.put_u32(entry.len() as u32);
+            file.extend(entry);
+        }
+        file
+    }
+
+    /// True if the caller may reload the file ahead of schedule.
+    pub(super) fn claim_early_reload(&self, now_ms: i64) -> bool {
+        let claim = |last_ms: i64| (last_ms.abs_diff(now_ms) >= EARLY_RELOAD_PAUSE_MS).then_some(now_ms);
+        self.early_reload_ms.fetch_update(Ordering::Relaxed, Ordering::Relaxed, claim).is_ok()
     }
 
     /// The key of this version, or else the newest. The flag is true if the version was found.

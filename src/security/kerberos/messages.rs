@@ -13,7 +13,6 @@ pub const USAGE_TICKET: u32 = 2;
 pub const USAGE_AUTHENTICATOR: u32 = 11;
 const USAGE_AP_REPLY: u32 = 12;
 
-const MUTUAL_REQUIRED: u32 = 1 << 29;
 const TICKET_INVALID: u32 = 1 << 24;
 
 /// `EncryptedData`.
@@ -26,7 +25,6 @@ pub struct EncryptedPart<'a> {
 
 /// `AP-REQ`: a ticket, and the proof that its sender has the ticket's session key.
 pub struct ApRequest<'a> {
-    pub wants_reply: bool,
     /// The service that the ticket claims to be for. It is not authenticated.
     pub service: KerberosName,
     pub ticket: EncryptedPart<'a>,
@@ -80,7 +78,6 @@ impl<'a> ApRequest<'a> {
         let numbers = [request.get(0)?.integer()?, request.get(1)?.integer()?, ticket.get(0)?.integer()?];
         (numbers == [PROTOCOL_VERSION, 14, PROTOCOL_VERSION]).then_some(())?;
         Some(ApRequest {
-            wants_reply: request.get(2)?.flags()? & MUTUAL_REQUIRED != 0,
             service: KerberosName::decode(ticket.get(1)?, ticket.get(2)?)?,
             ticket: EncryptedPart::decode(ticket.get(3)?)?,
             authenticator: EncryptedPart::decode(request.get(4)?)?,

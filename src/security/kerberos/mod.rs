@@ -28,7 +28,9 @@ mod ticket_cache;
 mod tokens;
 
 pub use acceptor::{KerberosAcceptor, KerberosExchange, KerberosStep};
-pub use initiator::{InitialResponse, KdcExchange, KerberosClient, KerberosLogin, KerberosTicket, TicketSource};
+pub use initiator::{
+    InitialResponse, KdcExchange, KerberosClient, KerberosLogin, KerberosTicket, TicketSource, kdc_error_code,
+};
 pub use keytab::Keytab;
 pub use names::KerberosName;
 pub use realms::{DEFAULT_KRB5_CONF, KerberosRealms, krb5_conf_path};

@@ -8,7 +8,9 @@ use ottla_config::{JavaOptions, security_variables};
 
 pub const DEFAULT_KRB5_CONF: &str = "/etc/krb5.conf";
 const KDC_PORT: u16 = 88;
-const FILES_MAX: usize = 32;
+const FILES_MAX: usize = 100;
+const RELATIONS_MAX: usize = 20_000;
+const NAME_BYTES_MAX: usize = 256;
 
 /// The settings of `krb5.conf`, with the Java options that override them.
 #[derive(Clone, Debug)]
@@ -18,7 +20,7 @@ pub struct KerberosRealms {
     relations: Vec<(Vec<String>, String)>,
     /// The files that have been read, which limits `include`.
     file_count: usize,
-    has_includedir: bool,
+    has_skipped_directory: bool,
 }
 
 /// The file that Java or MIT's library would read.
@@ -31,8 +33,12 @@ impl KerberosRealms {
     /// The default file may be missing, since a broker that only accepts tickets needs no KDC.
     pub fn read(java: &JavaOptions, read_file: ReadFile<'_>) -> Result<KerberosRealms, String> {
         let path = krb5_conf_path(java);
-        let mut realms =
-            KerberosRealms { path: path.to_owned(), relations: Vec::new(), file_count: 0, has_includedir: false };
+        let mut realms = KerberosRealms {
+            path: path.to_owned(),
+            relations: Vec::new(),
+            file_count: 0,
+            has_skipped_directory: false,
+        };
         let kdcs = match (java.value("java.security.krb5.realm"), java.value("java.security.krb5.kdc")) {
             (Some(realm), Some(kdcs)) => Some((realm, kdcs)),
             (None, None) => None,
@@ -89,7 +95,7 @@ impl KerberosRealms {
             self.values(&path).flat_map(str::split_whitespace).map(|it| kdc_address(it).ok_or_else(|| invalid(it)));
         let kdcs: Vec<_> = kdcs.collect::<Result<_, _>>()?;
         if kdcs.is_empty() {
-            let note = if self.has_includedir { ", and does not read includedir" } else { "" };
+            let note = if self.has_skipped_directory { ". An includedir was not available" } else { "" };
             return Err(format!(
                 "{} lists no kdc for realm {realm}. Add one to [realms], because Ottla does not look up KDCs in DNS{note}",
                 self.path
@@ -118,8 +124,14 @@ impl KerberosRealms {
             let directive = line.split_once([' ', '\t']).filter(|_| !line.contains('='));
             match (directive, line.split_once('=').map(|(key, value)| (key.trim(), value.trim()))) {
                 _ if line.is_empty() || line.starts_with(['#', ';']) || line == "{" => {}
-                (Some(("includedir", _)), _) => self.has_includedir = true,
-                (Some(("include", _)), _) if self.file_count >= FILES_MAX => return wrong("too many included files"),
+                _ if self.relations.len() >= RELATIONS_MAX => return wrong("too many settings"),
+                _ if open.last().is_some_and(|name| name.len() > NAME_BYTES_MAX) => {
+                    return wrong("the name of the enclosing section is too long");
+                }
+                (Some(("include" | "includedir", _)), _) if self.file_count >= FILES_MAX => {
+                    return wrong("too many included files");
+                }
+                (Some(("includedir", directory)), _) => self.add_directory(directory.trim(), read_file)?,
                 (Some(("include", file)), _) => self.add(file.trim(), read_file(file.trim()), read_file)?,
                 _ if line.starts_with('[') => match line[1..].split_once(']') {
                     Some((section, _)) if open.len() <= 1 => open = vec![section.trim().to_lowercase()],
@@ -140,6 +152,22 @@ impl KerberosRealms {
             }
         }
         Ok(())
+    }
+
+    /// A directory is listed only if `read_file` reads this machine's files, which it does not for a mirror.
+    fn add_directory(&mut self, directory: &str, read_file: ReadFile<'_>) -> Result<(), String> {
+        if !read_file(directory).is_err_and(|why| why.kind() == ErrorKind::IsADirectory) {
+            self.has_skipped_directory = true;
+            return Ok(());
+        }
+        let is_plain = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
+        let entries = std::fs::read_dir(directory).map_err(|why| format!("{directory}: {why}"))?;
+        let files = entries.filter_map(Result::ok).filter(|entry| entry.path().is_file());
+        let mut names = Vec::from_iter(files.filter_map(|entry| entry.file_name().into_string().ok()));
+        names.retain(|name| is_plain(name) || name.ends_with(".conf") && !name.starts_with('.'));
+        names.sort_unstable();
+        let mut paths = names.into_iter().map(|name| format!("{}/{name}", directory.trim_end_matches('/')));
+        paths.try_for_each(|path| self.add(&path, read_file(&path), read_file))
     }
 }
 
@@ -186,7 +214,7 @@ mod tests {
         assert_eq!(read.encryption_types().unwrap(), [18, 20, 19]);
         assert_eq!(read.kdcs("A").unwrap(), [("one".into(), 750), ("::1".into(), 88)]);
         assert_eq!(read.kdcs("B").unwrap(), [("b".into(), 88)]);
-        assert!(read.kdcs("C").unwrap_err().contains("DNS, and does not read includedir"));
+        assert!(read.kdcs("C").unwrap_err().contains("in DNS. An includedir was not available"));
         let hosts = ["x.y.a.example", "h.a.example", "other"];
         assert_eq!(hosts.map(|host| read.realm_of_host(host)), [Some("A"), Some("B"), None]);
     }

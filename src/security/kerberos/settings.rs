@@ -74,6 +74,8 @@ impl<'a> KerberosModule<'a> {
         Ok(KerberosClient {
             source,
             kdcs: self.realms.kdcs(&principal.realm)?,
+            preferred_kdc: 0.into(),
+            relogin_pause_ms: settings.sasl_kerberos_min_time_before_relogin,
             tickets: Default::default(),
             turn: tokio::sync::Semaphore::new(1),
             principal,

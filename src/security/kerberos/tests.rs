@@ -50,7 +50,7 @@ fn ticket(client: &str, service_key: &[u8], flags: u32, [start, end]: [i64; 2]) 
         EncryptedPart::encode(&CipherKey::new(18, service_key).unwrap(), USAGE_TICKET, &asn1::message(3, &content));
     let fields = [(0, asn1::integer(5)), (1, asn1::string("A")), (2, name("kafka@A").encode(NAME_SERVICE)), (3, part)];
     let key = CipherKey::new(20, &session_key).unwrap();
-    KerberosTicket { client, renew_ms: 0, end_ms: 0, key, encoded: asn1::message(1, &fields) }
+    KerberosTicket { client, renew_ms: 0.into(), end_ms: 0, key, encoded: asn1::message(1, &fields) }
 }
 
 fn log_in(exchange: &mut KerberosExchange, login: &KerberosLogin) -> KerberosStep {
@@ -98,6 +98,13 @@ fn a_token_is_not_accepted_from_its_own_sender_or_without_its_checksum() {
     assert_eq!(TokenSender::Broker.unwrap(&key, &token).as_deref(), Some(&b"data"[..]));
     token[5] = 0;
     assert_eq!(TokenSender::Broker.unwrap(&key, &token), None);
+}
+
+#[test]
+fn an_encoded_keytab_has_the_same_keys() {
+    let keytab = Keytab::read("k", name("kafka@A"), &|_| Ok(keytab_bytes(18))).unwrap();
+    let encoded = keytab.encode();
+    assert_eq!(keytab.reload(&|_| Ok(encoded.clone())), Ok(false));
 }
 
 #[test]

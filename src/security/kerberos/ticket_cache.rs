@@ -19,7 +19,13 @@ pub fn cached_ticket(bytes: &[u8]) -> Result<KerberosTicket, String> {
     let granting = entries.into_iter().filter(|entry| entry.client == client && entry.service == service);
     let entry = granting.max_by_key(|entry| entry.end_ms).ok_or("no ticket-granting ticket was found; run kinit")?;
     let key = CipherKey::new(entry.key.0, entry.key.1)?;
-    Ok(KerberosTicket { client, key, encoded: entry.ticket.to_vec(), renew_ms: entry.end_ms, end_ms: entry.end_ms })
+    Ok(KerberosTicket {
+        client,
+        key,
+        encoded: entry.ticket.to_vec(),
+        renew_ms: entry.end_ms.into(),
+        end_ms: entry.end_ms,
+    })
 }
 
 fn entries(bytes: &[u8]) -> Option<(KerberosName, Vec<CacheEntry<'_>>)> {
