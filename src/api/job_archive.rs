@@ -133,8 +133,8 @@ async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Resul
     let newest = ottla_metadata::jobs::newest_archived(&image.orders, topic);
     if newest > after && !jobs.iter().any(|job| job.id == newest) {
         let why = format!(
-            "erasure or encryption job {newest} is missing from the job archive topic. Replicas that have not applied \
-             this job yet cannot serve records without it"
+            "erasure or encryption job {newest} is missing from the job archive topic. Replicas that still have to apply this job cannot serve records until it is \
+             available"
         );
         return Err(ApiError::new(ErrorCode::KafkaStorageError, why));
     }

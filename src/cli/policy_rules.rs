@@ -77,7 +77,9 @@ impl PolicyRuleArgs {
         }
         for (key, bounds) in &self.range {
             if rules.insert(key.as_str(), bounds.clone()).is_some() {
-                return Err(format!("{key} has more than one rule: specify either one --range or its --allow values"));
+                return Err(format!(
+                    "{key} has more than one rule: a setting can have a single --range, or --allow values, but not both"
+                ));
             }
         }
         Ok(rules)

@@ -49,9 +49,8 @@ pub(super) struct Redrive {
 
     /// Send back only records that came from this topic; can be repeated.
     ///
-    /// To guard against forged headers, the command normally checks that every principal that can write to the
-    /// dead-letter topic is also authorized for the original topic. This ACL check is skipped for topics given with
-    /// --from.
+    /// A header names each record's original topic, and any producer to the dead-letter topic could forge it. The
+    /// command therefore checks those producers' ACLs on the original topic, unless you name that topic with --from.
     #[arg(long, value_name = "TOPIC")]
     from: Vec<String>,
 

@@ -44,7 +44,9 @@ fn print_bucket(bucket: &BucketFacts) {
         Some(ms) => format!("the restore point is {} old", time_span(ms)),
         None => "no restore point has been reported yet".into(),
     };
-    print_line(format_args!("\nTier {place} holds {bytes} in {objects} ({dead} can be reclaimed); {restore_point}"));
+    print_line(format_args!(
+        "\nTiered storage at {place} holds {bytes} in {objects} ({dead} can be reclaimed); {restore_point}"
+    ));
 }
 
 fn print_topics(tier: &TierOverview, with_internal: bool) {

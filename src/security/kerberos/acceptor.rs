@@ -163,7 +163,7 @@ impl KerberosAcceptor {
     fn check(&self, ticket: &TicketContent<'_>, proof: &Authenticator<'_>, now_ms: i64) -> Result<(), String> {
         let skew_ms = self.clock_skew_ms;
         if proof.client != ticket.client {
-            Err(format!("the authenticator names another principal, {}", proof.client))
+            Err(format!("the client presented this ticket, but claims to be another principal, {}", proof.client))
         } else if !proof.checksum.is_some_and(|(kind, it)| kind == GSS_CHECKSUM && it.len() >= GSS_CHECKSUM_BYTES_MIN) {
             Err("the authenticator has no GSS-API checksum".into())
         } else if (proof.time_ms - now_ms).abs() > skew_ms {

@@ -66,7 +66,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
                 span.once-stopped { (badge(Tone::Plain, "Stopped")) }
                 span.once-broken { (badge(Tone::Bad, "Connection lost")) }
                 span #progress .muted { (view.tally()) }
-                span.while-expanded { (badge(Tone::Plain, "New records are held while a row is expanded")) }
+                span.while-expanded { (badge(Tone::Plain, "The live view is paused while a row is expanded")) }
                 noscript { "JavaScript is disabled. Reload the page to see new records." }
                 div.tools {
                     button.small type="button" data-stop { "Stop" }
