@@ -56,7 +56,8 @@ class ControlPlane:
         until("the API server is ready", self._is_ready)
         client = [f"--kubeconfig={self.config}", "--secure-port=0", "--leader-elect=false"]
         self._start("kube-controller-manager", *client, f"--controllers={CONTROLLERS}")
-        self._start("kube-scheduler", *client)
+        # A pod whose claim is bound during a scheduling attempt can otherwise wait five minutes for the next one.
+        self._start("kube-scheduler", *client, "--pod-max-in-unschedulable-pods-duration=5s")
 
     def call(self, method: str, path: str, body: Object | None = None) -> Object:
         """One request. It raises `Refused`."""

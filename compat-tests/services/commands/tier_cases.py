@@ -36,7 +36,7 @@ def test_status_of_the_tier(work: Path) -> None:
         tiered.uploaded_topic(site.bootstrap, "orders", replicas=3)
         until("a restore point", lambda: "the restore point is" in status(site))
         said = status(site)
-        assert f"Tier {(work / 'bucket').resolve().as_uri()}" in said and "\nplain " not in said, said
+        assert f"Tiered storage at {(work / 'bucket').resolve().as_uri()}" in said and "\nplain " not in said, said
         assert row(said, "orders")[:5] == ["orders", "no", "tiered", "0", "B"], said
         assert row(said, "secret")[:3] == ["secret", "yes", "off"], said
         in_tier = json.loads(status(site, "--json"))["tier"]["topics"]["orders"]["tier_bytes"]
