@@ -51,8 +51,14 @@ impl PolicyRuleArgs {
     /// Replaces the parts of a policy that the flags name.
     pub(super) fn apply(&self, policy: &mut Map<String, Value>) -> Result<(), String> {
         for (field, patterns) in [("topics", &self.topics), (EXCLUDE, &self.exclude)] {
-            if !patterns.is_empty() {
-                policy.insert(field.to_owned(), json!(patterns));
+            if patterns.is_empty() {
+                continue;
+            }
+            let old = policy.insert(field.to_owned(), json!(patterns)).unwrap_or_default();
+            let old = old.as_array().into_iter().flatten().filter_map(Value::as_str);
+            for pattern in old.filter(|old| !patterns.iter().any(|new| new == old)) {
+                let pattern = ottla_base::phrases::printable(pattern);
+                super::streaming::warn(&format!("--{field} replaces the whole list, and so removes {pattern} from it"));
             }
         }
         for (field, bounds) in [(PARTITIONS, &self.partitions), (REPLICATION_FACTOR, &self.replication_factor)] {

@@ -85,10 +85,15 @@ pub fn java_replace_first(pattern: &JavaPattern, text: &str, replacement: &[Repl
     pattern.replace(text, replacement, false)
 }
 
-/// As [`JavaPattern::new`], but each of its automata and their caches takes at most `bytes`.
+/// As [`JavaPattern::new`], but each of its automata and their caches takes at most `bytes`, and a match that
+/// backtracks more than any pattern for names should has no result.
 pub fn java_pattern_within(pattern: &str, bytes: usize) -> Result<JavaPattern, String> {
     JavaPattern::compile(pattern, &|text| {
-        let built = RegexBuilder::new(text).delegate_size_limit(bytes).delegate_dfa_size_limit(bytes).build();
+        let built = RegexBuilder::new(text)
+            .backtrack_limit(100_000)
+            .delegate_size_limit(bytes)
+            .delegate_dfa_size_limit(bytes)
+            .build();
         built.map_err(|why| why.to_string())
     })
 }

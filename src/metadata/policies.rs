@@ -72,9 +72,9 @@ impl ActivePolicies {
         !is_unmatched && !self.config.is_own_topic(topic)
     }
 
-    /// Rejects deleting a protected topic, or records from it.
+    /// Rejects deleting a protected topic, or records from it. The schema registry's topic can be protected too.
     pub fn check_deletion(&self, topic: &str) -> Result<(), ApiError> {
-        if self.config.is_own_topic(topic) {
+        if ottla_base::ids::internal_topics::is_internal(topic) {
             return Ok(());
         }
         let Some(policy) = self.parsed()?.protecting(topic) else { return Ok(()) };

@@ -205,7 +205,7 @@ impl MirrorRound<'_> {
         // All are checked first: a copy must not be deleted if a policy would reject its replacement.
         for (name, _) in failed.iter().filter(|(_, note)| is_renewed(note)) {
             if let Some(topic) = self.round.image().topics.by_name(name) {
-                policy_checks::check_replacement(self.round, topic)?;
+                policy_checks::check_replacement(self.round, topic, brokers_for_copies(self.round.image()))?;
             }
         }
         for (number, (name, note)) in (0..).zip(&failed) {

@@ -2,10 +2,11 @@
 //!
 //! Invariant: every decision that creates, grows, reconfigures or deletes a topic for a client or a mirror, or that
 //! changes a replication factor, calls a function of this file after its other checks. Cancelling a reassignment is
-//! exempt, and so is adopting the topics in a tiered storage bucket: both return to an earlier state.
+//! exempt, and so is adopting the topics in a tiered storage bucket: both must always be possible.
 
 use crate::controller::balancing::requests::run_factor_in;
 use crate::controller::round::Round;
+use crate::controller::tier;
 use crate::policies::{policy_violation, shortened};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_config::topic_policies::{TOPIC_POLICIES, TopicOutline, TopicPolicies};
@@ -22,10 +23,11 @@ pub(super) fn check_deletion(round: &Round, topic: &Topic) -> Result<(), ApiErro
     round.policies().map_or(Ok(()), |policies| policies.check_deletion(&topic.name))
 }
 
-/// Checks deleting a topic and creating an empty one like it.
-pub(super) fn check_replacement(round: &Round, topic: &Topic) -> Result<(), ApiError> {
+/// Checks deleting a topic and creating an empty one like it, on at most `brokers` brokers.
+pub(super) fn check_replacement(round: &Round, topic: &Topic, brokers: usize) -> Result<(), ApiError> {
     check_deletion(round, topic)?;
-    check_creation(round, &topic.name, outline(round, topic))
+    let old = outline(round, topic);
+    check_creation(round, &topic.name, TopicOutline { replication_factor: old.replication_factor.min(brokers), ..old })
 }
 
 /// `partitions` is the new total.
@@ -60,6 +62,10 @@ pub(super) fn check_settings(
     match kind {
         ResourceKind::Topic => {
             let Some(policies) = round.policies() else { return Ok(()) };
+            // Disabling tiered storage deletes the records that are only in the bucket.
+            if !tier::on_topic_settings(round.image(), name, next).is_empty() {
+                policies.check_deletion(name)?;
+            }
             let with_own = |own: &SettingMap| TopicOutline { settings: own.clone(), ..TopicOutline::default() };
             policies.check_change(name, Some(with_own(current)), with_own(next))
         }

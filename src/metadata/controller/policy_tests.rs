@@ -94,7 +94,7 @@ fn internal_topics_are_exempt() {
     for name in ["__consumer_offsets", "_schemas"] {
         cluster.create(name, 1).unwrap();
     }
-    cluster.delete("_schemas").unwrap();
+    assert_violation(cluster.delete("_schemas"), "deletion protection");
     assert_violation(cluster.create("__other", 1), "replication_factor");
 }
 
