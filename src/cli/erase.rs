@@ -19,7 +19,7 @@ use ottla_base::timestamps::timestamp_text;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_jobs;
 use ottla_tools::receipt::{Receipt, job_text};
-use ottla_tools::records::{JsonKeys, LoadedSchema, has_serialized_keys};
+use ottla_tools::records::{JsonKeys, LoadedSchema, SchemaLoader, add_stored_key_schemas};
 
 /// What it costs to retire the keys of a topic.
 pub(super) const PRICE_OF_RETIRING: &str = "Retiring a topic's encryption keys re-encrypts the whole topic with \
@@ -165,7 +165,7 @@ impl EraseArgs {
         if self.hex {
             return Ok(forms);
         }
-        let versions = match self.key_schemas(client, topic).await {
+        let mut versions = match self.key_schemas(client, topic).await {
             Err(why) if self.registry.registry_url.is_none() => {
                 warn(&format!(
                     "cannot read the key schemas, so this job will miss keys serialized with a schema: {why}"
@@ -174,13 +174,13 @@ impl EraseArgs {
             }
             versions => versions?,
         };
-        let is_text = |key: &Vec<u8>| !key.starts_with(&[0]);
-        if versions.is_empty() && keys.iter().any(is_text) && has_serialized_keys(client, topic).await {
-            return Err(format!(
-                "the keys in topic {topic} are serialized with a schema, but no schema of subject {topic}-key is \
-                 available, so the job would miss them. Nothing was changed. Specify the schema registry with \
-                 --registry-url, or specify the keys' bytes with --hex"
-            ));
+        // A keys file may hold the bytes of serialized keys.
+        if !keys.iter().all(|key| key.starts_with(&[0])) {
+            let loader = self.registry.schemas(&self.shared.client, client).await;
+            let loader = loader.unwrap_or_else(|why| SchemaLoader(Err(why)));
+            let added = add_stored_key_schemas(&mut versions, &loader, client, topic).await;
+            added
+                .map_err(|why| format!("{why}. Nothing was changed. To specify the keys' bytes instead, use --hex"))?;
         }
         let (mut misfits, mut json_keys) = (0, JsonKeys::default());
         for key in keys.iter().filter(|_| !versions.is_empty()) {

@@ -12,10 +12,10 @@ use super::registry_access::RecordRegistryArgs;
 use super::streaming::{record_output, run_stream, warn};
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
-use ottla_client::{TopicInterest, Visible};
+use ottla_client::{KafkaClient, TopicInterest, Visible};
 use ottla_tools::records::{
     Consumption, KeyForms, KeyLookup, LogPosition, RangePlan, RangeStart, RecordPrinter, RecordView, SchemaLoader,
-    StopRequest,
+    StopRequest, add_stored_key_schemas,
 };
 
 const ABSENT: u8 = 3;
@@ -94,7 +94,7 @@ impl GetArgs {
     async fn get(&self, env: &Env) -> Result<ExitCode, String> {
         let client = self.client.connect(env).await?;
         let schemas = if self.raw { None } else { Some(self.registry.schemas(&self.client, &client).await?) };
-        let key = self.key_forms(schemas.as_ref()).await?;
+        let key = self.key_forms(&client, schemas.as_ref()).await?;
         let found = KeyLookup::of(&client, self.topic(), &key, self.all_partitions, warn).await?;
         let all = counted(found.partition_count, "partition");
         let Some((partition, offset)) = found.position else {
@@ -137,18 +137,18 @@ impl GetArgs {
         Ok(ExitCode::SUCCESS)
     }
 
-    async fn key_forms(&self, schemas: Option<&SchemaLoader>) -> Result<KeyForms, String> {
+    async fn key_forms(&self, client: &KafkaClient, schemas: Option<&SchemaLoader>) -> Result<KeyForms, String> {
         let mut forms = KeyForms::default();
         if self.hex {
             forms.stored.insert(from_hex(self.key()).ok_or("--hex: the key is not valid hexadecimal")?);
             return Ok(forms);
         }
         forms.stored.insert(self.key().as_bytes().to_vec());
-        let Some(schemas) = schemas.filter(|schemas| schemas.0.is_ok()) else { return Ok(forms) };
-        let versions = schemas
-            .of_keys(self.topic())
-            .await
-            .map_err(|why| format!("{}. To search without schemas, use --raw", String::from(why)))?;
+        let Some(schemas) = schemas else { return Ok(forms) };
+        let advised = |why: String| format!("{why}. To search without schemas, use --raw");
+        let versions = if schemas.0.is_ok() { schemas.of_keys(self.topic()).await } else { Ok(Vec::new()) };
+        let mut versions = versions.map_err(|why| advised(why.into()))?;
+        add_stored_key_schemas(&mut versions, schemas, client, self.topic()).await.map_err(advised)?;
         forms.json.add(&versions, self.key());
         for schema in &versions {
             let Some([stored, payload]) = schema.key_forms(self.key())? else { continue };

@@ -105,9 +105,8 @@ impl JobArgs {
         } else {
             print_line(&receipt);
         }
-        let JobDetails { id, topic, keys, .. } = &receipt.order;
-        // The name comes from the cluster, and must not lead into another folder.
-        let default = || (*keys > 0).then(|| format!("erasure-{}-{id}.json", topic.replace('/', "_")).into());
+        let JobDetails { id, keys, .. } = &receipt.order;
+        let default = || (*keys > 0).then(|| default_receipt_file(&receipt));
         if let Some(file) = self.receipt.clone().or_else(default) {
             let shown = file.display();
             store(&receipt, &file).map_err(|why| {
@@ -160,6 +159,18 @@ impl JobArgs {
 /// The exit code of a command that ends with this receipt.
 pub(super) fn exit_code(receipt: Receipt) -> ExitCode {
     if receipt.is_complete { ExitCode::SUCCESS } else { ExitCode::from(NOT_REACHED) }
+}
+
+/// A mirror has the same topic names and job IDs as its source, so another cluster's receipt may have the usual name.
+fn default_receipt_file(receipt: &Receipt) -> PathBuf {
+    // The names come from the cluster, and must not lead into another folder.
+    let file =
+        |suffix: &str| format!("erasure-{}-{}{suffix}.json", receipt.order.topic, receipt.order.id).replace('/', "_");
+    let saved = std::fs::read(file("")).ok().and_then(|bytes| serde_json::from_slice::<Receipt>(&bytes).ok());
+    match saved.is_some_and(|saved| saved.cluster_id != receipt.cluster_id) {
+        true => file(&format!("-{}", receipt.cluster_id)).into(),
+        false => file("").into(),
+    }
 }
 
 /// The file is closed to others, because its hashes confirm a guess of a key.

@@ -258,6 +258,13 @@ fn explain(wrong: &clap::Error, is_kafkas: bool) -> ExitCode {
 fn sources(cli: &Cli, log_dirs: Option<&Path>, env: Vec<(String, String)>) -> Result<Sources, String> {
     let mut overrides = Vec::new();
     if let Some(directory) = log_dirs {
+        if directory.join(ottla_dev::IDENTITY_FILE).exists() && !directory.join("meta.properties").exists() {
+            let shown = directory.display();
+            return Err(format!(
+                "--data-dir {shown} belongs to `ottla dev`. Run `ottla dev --data-dir {shown}`, or specify one node's \
+                 directory, such as {shown}/node-1"
+            ));
+        }
         let text = directory.to_str().ok_or_else(|| format!("--data-dir {}: not valid UTF-8", directory.display()))?;
         overrides.push(("log.dirs".to_owned(), text.to_owned()));
     }

@@ -9,7 +9,8 @@ use std::path::{Path, PathBuf};
 
 use serde::{Deserialize, Serialize};
 
-const IDENTITY_FILE: &str = "ottla-dev.json";
+/// Marks a data directory of `ottla dev`.
+pub const IDENTITY_FILE: &str = "ottla-dev.json";
 const NEW_IDENTITY_FILE: &str = ".ottla-dev.json.new";
 
 /// What must stay the same from one run to the next.

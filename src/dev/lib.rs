@@ -28,6 +28,7 @@ use std::sync::Arc;
 
 use serde::Serialize;
 
+pub use kept::IDENTITY_FILE;
 pub use parent::WatchedProcess;
 pub use plan::{ContainerAccess, DevOptions, FAULTS_PORT, NODES_MAX, TopicWish};
 

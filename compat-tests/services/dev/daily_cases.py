@@ -69,6 +69,8 @@ def test_kept_data(work: Path, nodes: str) -> None:
         assert http("POST", first.addresses["registry_url"] + "/subjects/s/versions", {"schema": '"int"'})[0] == 200
         busy = ottla(work, "dev", "--free-ports", "--data-dir", str(work / "data"))
         assert busy.returncode == 2 and "another `ottla dev` is using" in busy.stderr
+    mistaken = ottla(work, "backup", "copy", "--data-dir", str(work / "data"))
+    assert mistaken.returncode == 2 and "belongs to `ottla dev`" in mistaken.stderr
     with kept(work, "t", ending=signal.SIGKILL) as second:
         assert len(second.addresses["nodes"]) == int(nodes)
         assert second.send("t", "two") is None

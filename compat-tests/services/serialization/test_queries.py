@@ -101,3 +101,24 @@ def test_partial_results_are_announced(shop: Shop) -> None:
     for words in (("get", "partial", '{"id":1}'), ("consume", "partial", "--latest")):
         assert "open transaction hides the newest records of 1 partition" in shop.ottla(*words).err
     producer.abort_transaction()
+
+
+def test_keys_whose_schema_belongs_to_another_subject(shop: Shop) -> None:
+    """A copied topic keeps the schema IDs of its original."""
+    key = shop.avro(record("Key", {"name": "id", "type": "string"}))
+    of_key = SerializationContext("original", MessageField.KEY)
+    shop.write("copy", [{"key": key({"id": name}, of_key), "value": name} for name in ("alice", "bob")])
+    assert shop.ottla("get", "copy", '{"id":"alice"}').out == "alice\n"
+    shop.register("copy-key", record("Key", {"name": "id", "type": "string", "doc": "Another schema ID."}))
+    receipt = shop.ottla("erase", "copy", "--key", '{"id":"alice"}', "--json").lines[0]
+    assert shop.ottla("consume", "copy", "--until", "end").out == "bob\n"
+    assert "keys without one" in shop.ottla("produce", "copy", "--key", "bob", given="plain").err
+
+    other = shop.site.work / f"erasure-copy-{receipt['order']['id']}.json"
+    other.write_text(json.dumps({**receipt, "cluster_id": "other"}))
+    assert f"-{receipt['cluster_id']}.json" in shop.ottla("erase", "--order", receipt["order"]["id"]).err
+    assert json.loads(other.read_text())["cluster_id"] == "other"
+
+    shop.write("foreign", [{"key": b"\0\0\1\0\0\x0aalice", "value": "v"}])
+    for words in (("get", "foreign", "alice"), ("erase", "foreign", "--key", "alice")):
+        assert "schema 65536, which cannot be loaded" in shop.ottla(*words, code=1).err

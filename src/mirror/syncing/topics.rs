@@ -214,6 +214,11 @@ fn new_topics<'a>(
                 }
                 continue;
             }
+            (_, Some(_), _) if name == "_schemas" => {
+                "not copied because this cluster already has its own schemas. Schema IDs in mirrored records would \
+                 refer to the wrong schemas here, so exclude this topic and read them with the source's schema registry"
+                    .into()
+            }
             (_, Some(_), _) => {
                 "not copied because a topic with this name already exists in this cluster: delete or exclude it".into()
             }

@@ -3,20 +3,16 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
+use super::key_sample::KeySample;
 use super::partitioner::Partitioner;
 use super::producer::TopicProducer;
-use super::ranges::{RangePlan, read_all};
 use super::record::OutgoingRecord;
 use ottla_base::ids::{PartitionIndex, WallMillis};
 use ottla_base::timestamps::timestamp_text;
-use ottla_client::{KafkaClient, Visible};
 use ottla_schemas::Framed;
-use ottla_security::acl::Operation;
 
 /// Read as seconds, these are the years 2001 to 2286. Read as milliseconds, they are in early 1970.
 const SECONDS: std::ops::Range<WallMillis> = 1_000_000_000..10_000_000_000;
-const SAMPLED_PARTITIONS: PartitionIndex = 8;
-const SAMPLED_OFFSETS: i64 = 16;
 const SAMPLE_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// What is still to be checked.
@@ -69,45 +65,24 @@ impl InputChecks {
             ));
         }
         if record.key.is_some() && record.partition.is_none() && !std::mem::replace(&mut self.has_checked_keys, true) {
-            self.check_partitioner(producer).await;
+            let is_serialized = record.key.as_ref().is_some_and(|key| Framed::parse(key, None).is_ok());
+            self.check_keys(producer, is_serialized).await;
         }
     }
 
-    async fn check_partitioner(&self, producer: &TopicProducer) {
-        let Some((client, topic)) = producer.readable_topic().filter(|_| producer.partitions() > 1) else { return };
-        let sample =
-            client.env().timeout(SAMPLE_TIMEOUT, Box::pin(sample_keys(client, topic, producer.partitions()))).await;
-        let Some(Ok(sample)) = sample else { return };
-        if let Some(warning) = partitioner_warning(producer.partitioner(), producer.partitions(), &sample) {
+    async fn check_keys(&self, producer: &TopicProducer, is_serialized: bool) {
+        let Some((client, topic)) = producer.readable_topic() else { return };
+        let sample = Box::pin(KeySample::newest(client, topic, producer.partitions()));
+        let Some(Ok(sample)) = client.env().timeout(SAMPLE_TIMEOUT, sample).await else { return };
+        if !is_serialized && sample.is_serialized() {
+            (self.warn)(
+                "the keys in this topic are serialized with a schema, but you are producing keys without one. They \
+                 will not match the existing keys. Use --encode, or --key-subject",
+            );
+        } else if let Some(warning) = partitioner_warning(producer.partitioner(), producer.partitions(), &sample.0) {
             (self.warn)(&warning);
         }
     }
-}
-
-/// True if most of a sample of the topic's keys start with a schema ID. False if the client may not read the topic.
-pub async fn has_serialized_keys(client: &KafkaClient, topic: &str) -> bool {
-    let sample = async {
-        let found = client.describe_topics(Some(&[topic]), true).await.ok()?.pop()?;
-        found.operations.contains(&Operation::Read).then_some(())?;
-        sample_keys(client, topic, found.partitions.len() as PartitionIndex).await.ok()
-    };
-    let keys = client.env().timeout(5 * SAMPLE_TIMEOUT, Box::pin(sample)).await.flatten().unwrap_or_default();
-    let is_serialized = |key: &[u8]| Framed::parse(key, None).is_ok_and(|framed| framed.is_deliberate());
-    keys.iter().filter(|(key, _)| is_serialized(key)).count() * 2 > keys.len()
-}
-
-/// Some of the newest keys, with their partitions.
-async fn sample_keys(
-    client: &KafkaClient,
-    topic: &str,
-    count: PartitionIndex,
-) -> Result<BTreeSet<(Vec<u8>, PartitionIndex)>, String> {
-    let plan = RangePlan::stored(topic, &Vec::from_iter(0..count.min(SAMPLED_PARTITIONS)), Visible::Everything);
-    let mut ranges = plan.stored_ranges(client).await?;
-    ranges.values_mut().for_each(|range| range.start = range.start.max(range.end - SAMPLED_OFFSETS));
-    let (reader, mut sample) = (plan.reader_of(client, &ranges), BTreeSet::new());
-    read_all(reader, |_| (), |_, record| sample.extend(record.key.map(|key| (key.to_vec(), record.partition)))).await?;
-    Ok(sample)
 }
 
 fn partitioner_warning(

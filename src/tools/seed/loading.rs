@@ -93,7 +93,14 @@ impl SeedTarget<'_> {
         let is_latest =
             async |id: &Value| self.registry.version(subject, None, false).await.is_ok_and(|it| it["id"] == *id);
         match self.registry.register(subject, draft).await {
-            Ok(registered) if !is_replaceable || is_latest(&registered["id"]).await => return Ok(()),
+            Ok(registered) if is_latest(&registered["id"]).await => return Ok(()),
+            Ok(_) if !is_replaceable => {
+                (self.warn)(&format!(
+                    "the seed's schema for {subject} is an older version of that subject, so the latest version is \
+                     unchanged. To remove newer versions, use `ottla schemas delete`"
+                ));
+                return Ok(());
+            }
             Err(why) if why.status != 409 => return Err(why.message),
             Err(why) if !is_replaceable => {
                 let stale = topic.map_or("the subject".to_owned(), |topic| format!("topic {topic}"));
