@@ -21,8 +21,10 @@ use ottla_tools::access::{
 
 /// List, add and remove ACLs.
 ///
-/// An ACL allows or denies a principal one operation on a resource. Deny ACLs take precedence over allow ACLs. Listing
-/// requires Describe on the cluster, and changes require Alter.
+/// An ACL specifies whether a principal may perform an operation on a resource. Deny ACLs take precedence over allow
+/// ACLs.
+///
+/// Listing ACLs requires the Describe permission on the cluster. Changing them requires the Alter permission.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:

@@ -18,7 +18,7 @@ const ELSEWHERE: &str = "backup not found: the broker wrote the backup to a dire
     service stops). Choose a directory that the broker and this command share";
 
 const RING_NOT_COPIED: &str = "The backup is encrypted and does not include the key ring, the file that holds the \
-    encryption keys. Copy that file now and store it separately from the backup. Its path is set by \
+    encryption keys. Copy that file now and store it separately from the backup. The file's path is set by \
     ottla.encryption.key.ring (default: `key-ring` in the data directory).";
 const RING_NOT_RESTORED: &str = "The restored data is encrypted. Before you start the node:\n  1. Set \
     ottla.encryption.root.key.\n  2. Copy the node's current key ring (the file `key-ring`) into a restored \
@@ -27,12 +27,14 @@ const RING_NOT_RESTORED: &str = "The restored data is encrypted. Before you star
 /// Create a consistent backup of a running broker.
 ///
 /// The backup contains everything that was acknowledged before the command started: records, topics, settings, groups
-/// and their offsets. The broker writes the backup itself, so run this command on the broker's machine, as the broker's
-/// user or as root, with the same --data-dir, --config or KAFKA_LOG_DIRS.
+/// and their offsets.
 ///
-/// On the same file system, immutable files are hard-linked, which makes the backup fast and small. To protect the
-/// backup from a disk failure, copy it elsewhere or use --copy. Check the backup with `ottla verify DEST`, and restore
-/// it with `ottla restore`.
+/// The broker writes the backup itself, so run this command on the broker's machine, as the broker's user or as root.
+/// Use the same --data-dir, --config or KAFKA_LOG_DIRS as the broker.
+///
+/// If the backup is on the same file system as the data, immutable files are hard-linked, which makes the backup fast
+/// and small. To protect the backup from a disk failure, copy it elsewhere or use --copy. Check the backup with `ottla
+/// verify DEST`, and restore it with `ottla restore`.
 ///
 /// Exit codes: 0 success, 1 the backup failed, 2 the broker could not be reached.
 #[derive(Args)]

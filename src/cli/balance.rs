@@ -17,11 +17,11 @@ const GOES_ON: &str =
 
 /// Balance replicas and leaders across the brokers.
 ///
-/// Prints a plan and starts one balancing run. The active controller reassigns a few partitions at a time, with a
-/// throttle. The goals, in order of priority, are to spread replicas across racks, relieve full disks, even out each
-/// topic's replicas, and even out leaders. With ottla.balance.enable=true, the controller balances continuously.
+/// Prints a plan and starts a balancing run, in which the active controller reassigns a few partitions at a time at a
+/// throttled rate. The goals, in order of priority, are to spread replicas across racks, relieve full disks, even out
+/// each topic's replicas, and even out leaders. With ottla.balance.enable=true, the controller balances continuously.
 ///
-/// Requires Describe and AlterConfigs on the cluster.
+/// Requires the Describe and AlterConfigs permissions on the cluster.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes:
@@ -45,7 +45,7 @@ pub(super) struct BalanceArgs {
     #[arg(value_parser = clap::value_parser!(u16).range(1..=i64::from(i16::MAX)))]
     replication_factor: Option<u16>,
 
-    /// Show the balancing status without starting a run
+    /// Show the balancing status without starting to balance
     #[arg(long, conflicts_with_all = ["wait", "replication_factor", "dry_run", "throttle", "cancel"])]
     status: bool,
 
@@ -74,7 +74,8 @@ impl BalanceArgs {
         let continuous = report.is_continuous.then(|| format!("Continuous balancing is enabled ({BALANCE_ENABLE})"));
         let sentences = Vec::from_iter(BalancingRequests::of_report(&report).sentence().into_iter().chain(continuous));
         if sentences.is_empty() {
-            self.shared.say("No balancing run or drain is in progress. Preview a run with `ottla balance --dry-run`");
+            self.shared
+                .say("No balancing run or drain is in progress. Preview the plan with `ottla balance --dry-run`");
             self.shared.print_if_json(&report);
         } else {
             self.shared.print_plan(&report, false, &[]);

@@ -35,7 +35,8 @@ pub(super) struct BalancingArgs {
     pub dry_run: bool,
 
     /// Limit reassignment traffic per broker, in bytes per second, such as 20MB or 1GiB. The limit applies separately
-    /// to incoming and outgoing traffic. It is saved as a cluster setting for later runs
+    /// to incoming and outgoing traffic. It is saved as a cluster setting, so it also applies to future balancing and
+    /// drains
     #[arg(long, value_name = "RATE", value_parser = balancing::parse_rate, allow_negative_numbers = true)]
     throttle: Option<u64>,
 

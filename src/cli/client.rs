@@ -43,8 +43,8 @@ pub(super) struct ClientArgs {
     #[arg(help_heading = HEADING)]
     pub bootstrap_server: Vec<String>,
 
-    /// A client properties file, as for Java or librdkafka: bootstrap.servers, security.protocol, sasl.*, ssl.*,
-    /// schema.registry.url
+    /// A Java or librdkafka client properties file, with properties such as bootstrap.servers, security.protocol,
+    /// sasl.*, ssl.* and schema.registry.url
     #[arg(long, global = true, value_name = "FILE", help_heading = HEADING)]
     command_config: Option<PathBuf>,
 

@@ -27,7 +27,8 @@ Examples:
 /// software. --json adds listeners, TLS and SASL details, API versions, groups, transactional IDs, byte counts and
 /// throttling.
 ///
-/// Without Describe on the cluster, only your own clients are shown. Requires Ottla brokers.
+/// Without the Describe permission on the cluster, you see only your own clients. This command works only with Ottla
+/// brokers.
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct ClientsArgs {
@@ -68,7 +69,8 @@ impl ClientsArgs {
             warn_of_silent(&found.silent);
             if !found.is_everybodys {
                 print_error(
-                    "ottla: showing only your own clients; listing all clients requires Describe on the cluster",
+                    "ottla: showing only your own clients; listing all clients requires the Describe permission on the \
+                     cluster",
                 );
             }
             if found.has_more {

@@ -28,14 +28,17 @@ const ACTIONS: &str = "Actions";
 const START_TIMEOUT: Duration = Duration::from_secs(30);
 const STOP_TIMEOUT: Duration = Duration::from_secs(600);
 
-/// Mirror topics from another cluster, preserving offsets, and cut over.
+/// Mirror topics from another cluster with their offsets, and cut over to this one.
 ///
 /// This cluster's brokers fetch from the source, which can be any Kafka cluster and is never modified. Topic settings,
 /// ACLs, quotas and consumer group offsets are also copied. A mirrored topic is read-only until you cut over with
-/// --stop, which cannot be undone. If the source is an Ottla cluster, users and erasures are also copied, and
-/// --failback reverses the direction.
+/// --stop, which cannot be undone.
 ///
-/// --list and --describe require Describe on the cluster. All other actions require Alter.
+/// If the source is an Ottla cluster, its users are also copied, and records erased there with `ottla erase` are erased
+/// here too. Between Ottla clusters, --failback reverses the direction of mirroring.
+///
+/// --list and --describe require the Describe permission on the cluster. All other actions require the Alter
+/// permission.
 #[derive(Args)]
 #[command(override_usage = "ottla cluster-mirrors [OPTIONS] <ACTION> [MIRROR]")]
 #[command(after_help = "\
@@ -172,8 +175,8 @@ struct MirrorActionArgs {
     #[arg(long, help_heading = ACTIONS)]
     recover: bool,
 
-    /// Delete a mirror whose cutover is complete. Its topics are kept. Until the mirror is deleted, it reports any late
-    /// writes to the source
+    /// Delete a mirror whose cutover is complete. Its topics are kept. After the deletion, Ottla no longer reports
+    /// records that clients still write to the source
     #[arg(long, help_heading = ACTIONS)]
     delete: bool,
 

@@ -33,8 +33,9 @@ Examples:
 
 /// Show and change topic, broker and group settings, and client quotas.
 ///
-/// Each value has a source. In order of precedence: topic or group, broker, cluster, static (the broker's startup
-/// configuration), default. Sensitive values are hidden. Without a subcommand, the settings are shown.
+/// Each value is shown with its source. From highest to lowest precedence, the sources are topic or group, broker,
+/// cluster, static (the broker's startup configuration) and default. Sensitive values are hidden. Without a subcommand,
+/// the settings are shown.
 ///
 /// The quotas for users and client IDs are producer_byte_rate and consumer_byte_rate (bytes per second),
 /// request_percentage (percent of one thread) and controller_mutation_rate (partitions per second). The quota for IP
@@ -105,7 +106,8 @@ struct ConfigOwnerArgs {
     #[arg(long, global = true, value_name = "NAME", help_heading = OWNER)]
     user: Option<String>,
 
-    /// Show or change the quotas of this client ID. Combine with --user to select one user with this client ID.
+    /// Show or change the quotas of this client ID. With --user, the quotas apply to that combination of user and
+    /// client ID.
     #[arg(long, global = true, value_name = "ID", help_heading = OWNER)]
     client_id: Option<String>,
 
@@ -292,7 +294,9 @@ impl ConfigOwnerArgs {
         let flags = "--topic, --broker, --cluster, --group, --user, --client-id, --ip and --quotas";
         match owners.pop() {
             Some(owner) if owners.is_empty() && !is_mixed => Ok(owner),
-            Some(_) => Err(format!("specify only one of {flags}; --user and --client-id can be combined")),
+            Some(_) => {
+                Err(format!("only --user and --client-id can be combined. Otherwise, specify only one of {flags}"))
+            }
             None => Err(format!("specify an entity with one of {flags}")),
         }
     }

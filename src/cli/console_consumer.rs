@@ -40,8 +40,8 @@ pub(super) struct ConsoleConsumerArgs {
     #[arg(long, value_name = "HOST:PORT,...")]
     bootstrap_server: Option<String>,
 
-    /// The topic to consume. If the topic does not exist, it is created automatically. If the broker does not allow
-    /// that, the command waits for the topic.
+    /// The topic to consume. A missing topic is created if the broker allows automatic topic creation. Otherwise, the
+    /// command waits until the topic exists.
     #[arg(long, required_unless_present = "include")]
     topic: Option<String>,
 

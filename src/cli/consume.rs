@@ -31,8 +31,8 @@ const OUTPUT: &str = "Output options";
 /// partition. Without --group, the command joins no consumer group and commits no offsets.
 ///
 /// A POSITION is start, end, an offset, a relative time (-90s, -15m, -2h, -7d), a timestamp with a time zone
-/// (2026-02-05T19:14:00Z), a date or time in UTC, or @ followed by Unix time in milliseconds. It applies to each
-/// partition. An out-of-range offset is clamped to the start or end of the partition.
+/// (2026-02-05T19:14:00Z), a date or time in UTC, or @ followed by Unix time in milliseconds. The position applies to
+/// each partition. An out-of-range offset is clamped to the start or end of the partition.
 ///
 /// Exit codes: 0 success, 1 failure, 2 invalid command line, 130 or 143 interrupted before the end of the range.
 #[derive(Args)]
@@ -94,8 +94,10 @@ pub(super) struct ConsumeArgs {
     /// Print only records that match this condition, such as 'amount > 100'; can be repeated.
     ///
     /// A condition is FIELD OPERATOR VALUE. FIELD is key, value, header.NAME, or a field of the value such as
-    /// customer.email or items.0.sku (key.id is a field of the key). OPERATOR is =, !=, <, <=, >, >=, contains, ~ or !~
-    /// (regular expression). Numbers are compared exactly. Records with a schema are deserialized for the comparison.
+    /// customer.email or items.0.sku. To select a field of the key, use a path such as key.id.
+    ///
+    /// OPERATOR is =, !=, <, <=, >, >=, contains, ~ (matches a regular expression) or !~ (does not match it). Numbers
+    /// are compared without rounding. Records with a schema are deserialized for the comparison.
     #[arg(long = "where", value_name = "CONDITION", value_parser = RecordCondition::parse, help_heading = RANGE)]
     conditions: Vec<RecordCondition>,
 

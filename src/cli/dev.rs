@@ -28,9 +28,12 @@ use ottla_tools::seed::{Seed, SeedTarget, load_seed};
 /// Run a broker for development and tests, with schema registry, REST proxy and console.
 ///
 /// By default, data is stored in a temporary directory without fsync, and deleted on exit. With --data-dir, data is
-/// synced to that directory and kept for the next run. The broker listens only on 127.0.0.1 unless you use --advertise,
-/// and does not delay a group's first rebalance. Use `ottla fault` to inject faults. Settings are read from --config
-/// and --override, not from environment variables. Stop it with Ctrl-C, SIGTERM or SIGHUP.
+/// synced to that directory and kept for the next run.
+///
+/// Settings are read from --config and --override, not from environment variables. The broker listens only on 127.0.0.1
+/// unless you use --advertise. A group's first rebalance is not delayed.
+///
+/// Use `ottla fault` to inject faults. Stop the broker with Ctrl-C, SIGTERM or SIGHUP.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -56,10 +59,11 @@ pub(super) struct DevArgs {
 
     /// Load topics, schemas and records from the files in this directory.
     ///
-    /// TOPIC.properties holds partitions, replication.factor and topic settings. TOPIC.jsonl holds records as `ottla
-    /// produce --json` reads them, and TOPIC.txt holds one value per line. SUBJECT.avsc, SUBJECT.proto and
-    /// SUBJECT.schema.json are registered. Records are serialized if the subject TOPIC-value or TOPIC-key exists. A
-    /// topic that already exists is left unchanged.
+    /// TOPIC.properties holds partitions, replication.factor and topic settings. TOPIC.jsonl holds records in the
+    /// format of `ottla produce --json`, and TOPIC.txt holds one value per line.
+    ///
+    /// The schemas in SUBJECT.avsc, SUBJECT.proto and SUBJECT.schema.json are registered under SUBJECT. Records are
+    /// serialized if the subject TOPIC-value or TOPIC-key exists. A topic that already exists is left unchanged.
     #[arg(long, value_name = "DIR")]
     seed: Option<PathBuf>,
 

@@ -15,7 +15,8 @@ use ottla_tools::doctor::{self, ProbeReport, Target};
 /// Compare any Kafka broker's API versions and behavior with Kafka 4.4.
 ///
 /// Nothing is changed unless you pass --write. For a listener with TLS or SASL, specify a client properties file with
-/// --command-config. A probe that the user is not authorized to run is reported as a difference.
+/// --command-config. If you are not authorized to run one of the checks, that check is reported as a difference from
+/// Kafka.
 ///
 /// For an Ottla broker, active health conditions such as failing tiered storage uploads are also listed. They do not
 /// affect the exit code; use `ottla status` for health checks.

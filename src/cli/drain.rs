@@ -17,11 +17,11 @@ const REQUEST_FLAGS: [&str; 5] = ["wait", "remove", "cancel", "dry_run", "thrott
 
 /// Move all replicas and leaders off brokers, and optionally remove the brokers.
 ///
-/// The active controller reassigns a few partitions at a time, with a throttle, whether or not this command waits. A
-/// drained broker is assigned no new replicas until it is removed or the drain is cancelled. Without an ID, the command
-/// shows the active drains.
+/// The active controller reassigns a few partitions at a time, at a throttled rate, and continues after this command
+/// exits. No new replicas are assigned to a drained broker unless you cancel the drain. Without a broker ID, the
+/// command shows the active drains.
 ///
-/// Requires Describe and AlterConfigs on the cluster. --remove also requires Alter.
+/// Requires the Describe and AlterConfigs permissions on the cluster. --remove also requires the Alter permission.
 #[derive(Args)]
 #[command(group(ArgGroup::new("order").args(REQUEST_FLAGS).multiple(true).requires("ids")))]
 #[command(after_help = "\
@@ -191,8 +191,8 @@ impl DrainArgs {
 fn stuck(brokers: &[i32], obstacles: &[Obstacle]) -> String {
     let (reasons, ids) = (reasons(obstacles), id_list(brokers, " "));
     format!(
-        "The drain cannot move every replica.{reasons}\nIt stays active, and moves the blocked replicas once you fix \
-         the problem. The other replicas move now.\nMeanwhile, a new topic's replication factor cannot exceed the \
+        "The drain cannot move every replica.{reasons}\nIt stays active: it moves the other replicas now, and the \
+         blocked replicas once you fix the problem.\nMeanwhile, a new topic's replication factor cannot exceed the \
          number of brokers that are not draining.\nTo cancel the drain, run `ottla drain {ids} --cancel`."
     )
 }

@@ -25,13 +25,13 @@ const SAME_ROOT: &str = "the root key in use has not changed, so the old key is 
 const PRICE_OF_DELETED: &str =
     "The records of deleted topics that were encrypted will become unreadable in all backups.";
 
-/// Show the status of encryption at rest, and rotate or retire keys.
+/// Show the status of encryption at rest, and rotate or retire (destroy) keys.
 ///
-/// Keys are changed without downtime. Like an erasure, each change runs as a job that produces a receipt and appears in
-/// `ottla erase --list`.
+/// Keys are changed without downtime. Each change runs as a background job and produces a receipt (a report of what was
+/// done). To list the jobs, run `ottla erase --list`.
 ///
-/// Showing the status requires Describe on the cluster. Changing keys requires Alter on the cluster, and reading the
-/// receipt requires Describe on the topic.
+/// Showing the status requires the Describe permission on the cluster, and changing keys requires the Alter permission.
+/// Reading a receipt requires the Describe permission on the topic.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes:
@@ -154,8 +154,8 @@ impl EncryptionArgs {
         let needed = needed_root_keys(&answers);
         let verdict = needed.iter().find(|it| !it.missing_on.is_empty()).map_or(Ok(ExitCode::SUCCESS), |it| {
             Err(format!(
-                "some nodes lack root key {}, which is needed to read tiered storage. On those nodes, list it below \
-                 the current key in the key source (ottla.encryption.root.key)",
+                "some nodes lack root key {}, which is needed to read tiered storage. On those nodes, list that key \
+                 below the current key in the key source (ottla.encryption.root.key)",
                 it.tier.fingerprint
             ))
         });

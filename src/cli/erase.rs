@@ -31,16 +31,16 @@ const KEY_AS_WRITTEN: &str = "which would be treated as part of the key. Nothing
 
 /// Permanently erase records by key, for example for a GDPR erasure request.
 ///
-/// Erases the records with the given keys from one topic, on every replica and in tiered storage. Use it to fulfill
-/// "right to be forgotten" requests. Consumers stop receiving the records immediately, and every broker then rewrites
-/// the files that contain them. Offsets, transactions and records produced later are not affected. Only hashes of the
-/// keys are sent to the cluster.
+/// Erases the records with the given keys from one topic, on every replica and in tiered storage. Use this command to
+/// fulfill "right to be forgotten" requests. Consumers stop receiving the records immediately, and every broker then
+/// rewrites the files that contain them. Offsets, transactions and records produced later are not affected. Only hashes
+/// of the keys are sent to the cluster.
 ///
-/// The erasure runs as a job and produces a receipt that lists where the records were and were not erased. Check the
-/// erasure independently with `ottla verify --receipt`. Existing backups still contain the records, unless the topic is
-/// encrypted and you use --retire-keys.
+/// The erasure runs as a background job. Its receipt is a report that lists where the records were erased and where
+/// copies may remain. Check the erasure independently with `ottla verify --receipt`. Existing backups still contain the
+/// records, unless the topic is encrypted and you use --retire-keys.
 ///
-/// Requires Delete on the topic. --retire-keys also requires Alter on the cluster.
+/// Requires the Delete permission on the topic. --retire-keys also requires the Alter permission on the cluster.
 #[derive(Args)]
 #[command(group(ArgGroup::new("what").args(["name", "topic", "order", "list"]).required(true)))]
 #[command(group(ArgGroup::new("which").args(["key", "keys_file"]).multiple(true)))]
@@ -88,7 +88,7 @@ pub(super) struct EraseArgs {
     #[arg(long, visible_alias = "job", value_name = "NUMBER")]
     order: Option<u32>,
 
-    /// List all jobs, including jobs started by `ottla encryption`
+    /// List all erasure jobs, and the key changes started by `ottla encryption`
     #[arg(long)]
     list: bool,
 
@@ -137,8 +137,8 @@ impl EraseArgs {
             && self.key_schemas(client, &receipt.order.topic).await.is_ok_and(|versions| !versions.is_empty())
         {
             warning.push_str(
-                ". The count includes each key's serialized form for every key schema, and only one form of a key \
-                 is expected to match",
+                ". This may be normal: each key is counted once for every schema that it was serialized with, and only \
+                 one form of a key is expected to match",
             );
         }
         self.shared.report(receipt)

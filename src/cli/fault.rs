@@ -21,7 +21,7 @@ const TIMEOUT: Duration = Duration::from_secs(300);
 
 /// Inject faults into an `ottla dev` cluster to test an application.
 ///
-/// Each command returns once the fault is in effect. Regular brokers do not support fault injection.
+/// Each command returns once the fault is in effect. Only brokers started with `ottla dev` support fault injection.
 ///
 /// Exit codes: 0 success, 1 the fault could not be injected, 2 the fault is invalid.
 #[derive(Args)]

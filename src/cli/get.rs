@@ -23,12 +23,12 @@ const ABSENT: u8 = 3;
 /// Print the newest record with a given key.
 ///
 /// Reads backwards from the end of the topic, and ignores records of open and aborted transactions. The partitions that
-/// the Java, librdkafka and Sarama partitioners choose for the key are searched first. If they have no value for the
-/// key, all other partitions are searched too. There is no index, so searching for a key that does not exist reads the
-/// whole topic.
+/// the Java, librdkafka and Sarama partitioners choose for the key are searched first. If those partitions have no
+/// value for the key, all other partitions are searched too. There is no index, so searching for a key that does not
+/// exist reads the whole topic.
 ///
-/// Keys and values that have a schema are deserialized. If the subject TOPIC-key exists, write the key as JSON; a
-/// string needs no quotes.
+/// Keys and values that have a schema are deserialized. If the schema registry has the subject TOPIC-key, specify the
+/// key as JSON. A string key needs no quotes.
 ///
 /// Exit codes: 0 the key has a value, 1 failure, 2 invalid command line, 3 the key is absent or was deleted.
 #[derive(Args)]

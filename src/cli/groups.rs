@@ -62,7 +62,8 @@ enum GroupAction {
 /// Reset the offsets of a group that has no active members.
 ///
 /// Shows the change and asks for confirmation. An out-of-range offset is clamped to the start or end of the partition.
-/// With --topic, a group that does not exist is created, so that its consumers start at the given position.
+/// If the group does not exist and you specify --topic, the group is created, so that its consumers start at the given
+/// position.
 #[derive(Args)]
 #[command(group = ArgGroup::new("target").required(true), after_help = "Examples:
   ottla groups seek billing --to earliest
@@ -98,7 +99,7 @@ struct SeekArgs {
     yes: bool,
 }
 
-/// Delete a group that has no active members, or its offsets for a topic that it no longer consumes.
+/// Delete a group that has no active members, or delete a group's offsets for a topic that it no longer consumes.
 #[derive(Args)]
 struct DeleteGroupArgs {
     /// The group ID.

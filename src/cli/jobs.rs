@@ -35,8 +35,8 @@ const UNKNOWN_TIMEOUT: Duration = Duration::from_secs(3);
 // A doc comment would become the help of the command.
 #[derive(Args)]
 pub(super) struct JobArgs {
-    /// How long to wait for the job, such as 90s or 5m. With this flag, the command also waits for offline brokers to
-    /// return. By default, it waits only for live brokers and tiered storage
+    /// How long to wait for the job, such as 90s or 5m. By default, the command waits until the job has finished on the
+    /// live brokers and in tiered storage. With this flag, it also waits for offline brokers to return
     #[arg(long, value_name = "DURATION", value_parser = super::consume::span_or_zero, global = true)]
     timeout: Option<Duration>,
 

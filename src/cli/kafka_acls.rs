@@ -59,8 +59,8 @@ pub(super) struct KafkaAclsArgs {
     /// A delegation token, or * for all.
     #[arg(long)]
     delegation_token: Vec<String>,
-    /// A user as the resource of the ACL, not as its principal. Such an ACL governs access to that user's delegation
-    /// tokens and role membership.
+    /// The user whose delegation tokens and role membership the ACL protects. This user is the ACL's resource, not its
+    /// principal.
     #[arg(long)]
     user_principal: Vec<String>,
     /// The cluster resource. A cluster name after the flag is accepted but ignored.
@@ -73,13 +73,14 @@ pub(super) struct KafkaAclsArgs {
     /// The operation: Read, Write, Create, Delete, Alter, Describe, DescribeConfigs, AlterConfigs, … [default: All]
     #[arg(long, value_parser = parse_operation, conflicts_with_all = ["producer", "consumer"])]
     operation: Vec<Operation>,
-    /// Producer permissions: Write, Describe and Create on the topics; Write and Describe on the transactional IDs.
+    /// The permissions that a producer needs: Write, Describe and Create on the topics, and Write and Describe on the
+    /// transactional IDs.
     #[arg(long, requires = "topic")]
     producer: bool,
-    /// With --producer: also include IdempotentWrite on the cluster.
+    /// With --producer: also include the IdempotentWrite permission on the cluster.
     #[arg(long, requires = "producer")]
     idempotent: bool,
-    /// Consumer permissions: Read and Describe on the topics; Read on the groups.
+    /// The permissions that a consumer needs: Read and Describe on the topics, and Read on the groups.
     #[arg(long, requires_all = ["topic", "group"])]
     consumer: bool,
 

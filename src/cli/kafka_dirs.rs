@@ -18,7 +18,8 @@ use ottla_offline::{Transfer, TransferProgress, TransferReport};
 /// Import the data directories of a stopped Apache Kafka cluster into one node.
 ///
 /// Topics, records, groups, transactions, settings, quotas, ACLs and SCRAM users are preserved, including IDs and
-/// offsets, so running clients resume when the node starts on Kafka's address. Kafka's directories are not modified.
+/// offsets. If the Ottla node starts at the address that Kafka used, running clients resume. Kafka's directories are
+/// not modified.
 ///
 /// Specify the configuration that the node will start with (--config) and an empty directory (--data-dir). If the
 /// import is interrupted, run it again: a broker does not start on an incomplete import.
@@ -30,8 +31,8 @@ Example:
   ottla import /var/lib/kafka --config server.properties --data-dir /var/lib/ottla
   ottla --config server.properties --data-dir /var/lib/ottla")]
 pub(super) struct ImportArgs {
-    /// The log.dirs and metadata.log.dir of every node, including controllers. For a ZooKeeper-based cluster, also the
-    /// dataDir and dataLogDir of one ZooKeeper server.
+    /// The log.dirs and metadata.log.dir of every node, including controllers. For a ZooKeeper-based cluster, also
+    /// specify the dataDir and dataLogDir of one ZooKeeper server.
     #[arg(required = true, value_name = "KAFKA_DIR")]
     sources: Vec<PathBuf>,
 }
@@ -42,9 +43,9 @@ pub(super) struct ImportArgs {
 /// offsets. The result is a single-node Kafka cluster; you do not need to run `kafka-storage.sh format`. Ottla's
 /// directories are not modified.
 ///
-/// Specify the configuration that Kafka will start with (--config). The output is written to --data-dir, or else to
-/// log.dirs, which must be empty. If the export is interrupted, run it again: Kafka does not start on an incomplete
-/// export.
+/// Specify the configuration that Kafka will start with (--config). The output is written to --data-dir or, without
+/// that flag, to log.dirs. The destination must be empty. If the export is interrupted, run it again: Kafka does not
+/// start on an incomplete export.
 ///
 /// Exit codes: 0 success, 1 failure, 2 invalid command line or configuration.
 #[derive(Args)]

@@ -22,8 +22,11 @@ const NAMED_MAX: usize = 8;
 
 /// Find hot keys and skewed partitions by sampling a topic's recent records.
 ///
-/// Samples up to 64,000 records from the last 5 minutes. If there are too few, it samples the last hour, and then the
-/// whole topic. Requires Read on the topic, joins no consumer group, and also works with Apache Kafka.
+/// Samples up to 64,000 records from the last 5 minutes. If that period has too few records, the sample is extended to
+/// the last hour and, if necessary, to the whole topic.
+///
+/// Requires the Read permission on the topic. The command does not join a consumer group, and also works with Apache
+/// Kafka.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:

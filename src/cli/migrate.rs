@@ -27,9 +27,12 @@ use ottla_tools::migrate::{MovedTopics, WholeNamePattern, check};
 
 /// Check a Kafka cluster before a migration, and compare two clusters afterwards.
 ///
-/// Both subcommands are read-only, and work with Ottla and with Kafka 2.8 or later. Specify a cluster as HOST:PORT,...,
-/// a profile name, or the path of a client properties file that sets bootstrap.servers. If the source cluster's
-/// properties file contains mirror settings (topics.*, groups.* or acls.*), these commands apply them too.
+/// Both subcommands are read-only, and work with Ottla and with Kafka 2.8 or later. Specify a cluster as a
+/// comma-separated list of HOST:PORT addresses, a profile name, or the path of a client properties file that sets
+/// bootstrap.servers.
+///
+/// If the source cluster's properties file contains filters for `ottla cluster-mirrors` (topics.*, groups.* or acls.*),
+/// both subcommands apply those filters too.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -176,7 +179,7 @@ impl MigrateArgs {
             MigrateAction::Check { source: from, target: to, profile, rate } => {
                 let has_target = to.is_some() || profile.is_some();
                 if !has_target && profiles::file_of(None) != Ok(None) {
-                    warn("no target cluster is checked, because OTTLA_PROFILE is ignored here; use --profile");
+                    warn("no target cluster is checked, because this command ignores OTTLA_PROFILE; use --profile");
                 }
                 let (source, scope, uses_iam) = source(from).await?;
                 let target = if has_target { Some(self.target(env, to.as_deref(), profile).await?) } else { None };

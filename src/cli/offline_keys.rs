@@ -12,9 +12,9 @@ pub(super) type LoadConfig<'a> = &'a dyn Fn() -> Result<Config, String>;
 
 #[derive(Args)]
 pub(super) struct KeyRingArgs {
-    /// A node's key ring file, which holds its data keys; can be repeated. Required for encrypted backups, which do not
-    /// include it. To unlock the key ring, provide the root key with --config or --override
-    /// ottla.encryption.root.key=file:PATH.
+    /// A node's key ring, the file that holds its data encryption keys; can be repeated. Required for encrypted
+    /// backups, because they do not include the key ring. To unlock the key ring, provide the root key with --config or
+    /// --override ottla.encryption.root.key=file:PATH.
     #[arg(long = "key-ring", value_name = "FILE")]
     rings: Vec<PathBuf>,
 }

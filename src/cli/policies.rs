@@ -17,12 +17,13 @@ use ottla_tools::policies::{ClusterPolicies, PolicyAudit};
 /// Limit the partitions, replicas and settings of topics, and protect topics against deletion.
 ///
 /// A policy applies to the topics whose names match its patterns, except internal topics. A topic must satisfy all
-/// policies that apply to it, also with the settings that it inherits. The cluster rejects a request that violates a
-/// policy with POLICY_VIOLATION. An existing topic that violates a policy keeps working, and can be changed in any way
-/// that does not make the violation worse.
+/// policies that apply to it. Settings that the topic inherits from the broker are checked too.
 ///
-/// The policies are stored in the cluster-wide setting ottla.topic.policies. Listing requires DescribeConfigs on the
-/// cluster, and changes require AlterConfigs.
+/// A request that violates a policy fails with POLICY_VIOLATION. An existing topic that violates a policy keeps
+/// working, and can be changed in any way that does not make the violation worse.
+///
+/// The policies are stored in the cluster-wide setting ottla.topic.policies. Listing them requires the DescribeConfigs
+/// permission on the cluster. Changing them requires the AlterConfigs permission.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
@@ -55,8 +56,8 @@ enum PoliciesAction {
     },
     /// Create a policy. It takes effect immediately, but does not change existing topics.
     ///
-    /// Bounds are inclusive, and either one can be omitted. For retention settings, -1 means unlimited, and exceeds
-    /// every other maximum.
+    /// A range (MIN..MAX) includes both bounds, and either bound can be omitted. For retention settings, -1 means
+    /// unlimited, and is treated as greater than any other value.
     #[command(mut_arg("topics", |topics| topics.required(true)))]
     Create {
         /// The policy name: letters, digits, '.', '_' and '-'.

@@ -18,19 +18,20 @@ const PROTECTION: &str = "deletion_protection";
 // A doc comment would become the help of the command.
 #[derive(Args)]
 pub(super) struct PolicyRuleArgs {
-    /// A Java regular expression that matches the whole names of the topics, such as 'prod[.].*'; can be repeated.
+    /// Apply the policy to topics whose whole name matches this Java regular expression, such as 'prod[.].*'; can be
+    /// repeated.
     #[arg(long, value_name = "REGEX")]
     topics: Vec<String>,
 
-    /// Exempt the topics whose whole names match this regular expression; can be repeated.
+    /// Exempt topics whose whole name matches this regular expression; can be repeated.
     #[arg(long, value_name = "REGEX")]
     exclude: Vec<String>,
 
-    /// The allowed number of partitions, such as ..100 or 3..12.
+    /// The allowed number of partitions, such as `..100` (at most 100) or `3..12` (from 3 to 12).
     #[arg(long, value_name = "MIN..MAX", value_parser = count_range)]
     partitions: Option<Value>,
 
-    /// The allowed replication factor, such as 3.. or 3.
+    /// The allowed replication factor, such as `3..` (at least 3) or `3` (exactly 3).
     #[arg(long, value_name = "MIN..MAX", value_parser = count_range)]
     replication_factor: Option<Value>,
 
@@ -84,7 +85,8 @@ impl PolicyRuleArgs {
         for (key, bounds) in &self.range {
             if rules.insert(key.as_str(), bounds.clone()).is_some() {
                 return Err(format!(
-                    "{key} has more than one rule: a setting can have a single --range, or --allow values, but not both"
+                    "{key} has more than one rule: for each setting, use either one --range or any number of --allow \
+                     flags"
                 ));
             }
         }
@@ -114,7 +116,7 @@ fn setting_range(pair: &str) -> Result<(String, Value), String> {
 
 /// Parses `MIN..MAX`, `MIN..`, `..MAX` or a single number. `key` determines the units that are accepted.
 fn bounds(key: &str, text: &str) -> Result<Value, String> {
-    const EXPECTED: &str = "expected MIN..MAX, MIN.., ..MAX or a single number";
+    const EXPECTED: &str = "expected MIN..MAX (either bound can be omitted) or a single number";
     let (min, max) = text.split_once("..").unwrap_or((text, text));
     let mut fields = Map::new();
     for (field, bound) in [("min", min.trim()), ("max", max.trim())] {

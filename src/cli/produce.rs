@@ -106,8 +106,9 @@ pub(super) struct ProduceArgs {
 
     /// Serialize JSON keys and values with the latest schemas of the subjects TOPIC-key and TOPIC-value.
     ///
-    /// A key or value that has no subject is stored as plain text. With --json, input from `ottla consume --decode
-    /// --json` is serialized with its original schema ID and message type. The options below imply --encode.
+    /// If one of these subjects does not exist, the corresponding keys or values are stored as plain text. With --json,
+    /// input from `ottla consume --decode --json` is serialized with its original schema ID and message type. The
+    /// options below imply --encode.
     #[arg(long, short, help_heading = SCHEMAS)]
     encode: bool,
 

@@ -125,7 +125,7 @@ impl ProofRequest<'_> {
             true if proofs().all(|it| it.opened == 0) => {
                 "proved: the topic's encryption keys were destroyed, so its batches cannot be read"
             }
-            true => "proved: the checked data contains none of the erased records",
+            true => "proved: nothing that the job erased remains in the checked data",
         });
         code
     }

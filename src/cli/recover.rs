@@ -21,8 +21,10 @@ use ottla_offline::{RecoverRequest, Rescue, RescueKind};
 /// which --dry-run shows.
 ///
 /// The command shows what will be kept and what may be lost, and asks for confirmation. Epochs and producer IDs are
-/// advanced far beyond their previous values, so that none is reused. The other voters are rejected until you run
-/// `ottla recover --rejoin` on them or start them with a new disk.
+/// advanced far beyond their previous values, so that none is reused.
+///
+/// Each of the other voters can rejoin the cluster only after you run `ottla recover --rejoin` on it or start it with a
+/// new disk.
 ///
 /// Exit codes: 0 success, 1 failed or not confirmed, 2 invalid command line or configuration.
 #[derive(Args)]

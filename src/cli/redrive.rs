@@ -16,13 +16,13 @@ use ottla_tools::redrive::{self, Filter, RedrivePlan, RedriveReport};
 ///
 /// Works with any Kafka cluster, and recognizes the dead-letter headers of share groups, Kafka Connect, Kafka Streams
 /// and Spring. Each record is sent to its original partition with its original headers, plus ottla.redrive.attempts,
-/// which counts its redrives.
+/// which counts how many times the record was sent back (redriven).
 ///
-/// Records stay in the dead-letter topic. A consumer group tracks which records were sent, so the next run skips those
-/// records and an interrupted run can be restarted.
+/// Records stay in the dead-letter topic. A consumer group tracks which records were sent, so the command skips them
+/// the next time. If the command is interrupted, you can run it again.
 ///
-/// Exit codes: 0 all selected records were sent, 1 some records were rejected or the run ended early, 2 invalid command
-/// line or configuration.
+/// Exit codes: 0 all selected records were sent, 1 some records were rejected or the command stopped early, 2 invalid
+/// command line or configuration.
 #[derive(Args)]
 pub(super) struct Redrive {
     #[command(flatten)]
@@ -49,8 +49,9 @@ pub(super) struct Redrive {
 
     /// Send back only records that came from this topic; can be repeated.
     ///
-    /// A header names each record's original topic, and any producer to the dead-letter topic could forge it. The
-    /// command therefore checks those producers' ACLs on the original topic, unless you name that topic with --from.
+    /// A header names each record's original topic, and anyone who can write to the dead-letter topic could forge that
+    /// header. The command therefore checks that all such users also have access to the original topic. This check is
+    /// skipped for topics that you specify with --from.
     #[arg(long, value_name = "TOPIC")]
     from: Vec<String>,
 

@@ -22,7 +22,8 @@ Examples:
 /// Covers missing ACLs, failed authentication and TLS handshakes, oversized or invalid batches, fenced producers, quota
 /// violations and more. Entries date back to each broker's startup, and are listed newest first.
 ///
-/// Without Describe on the cluster, only your own requests are shown. Requires Ottla brokers.
+/// Without the Describe permission on the cluster, you see only your own requests. This command works only with Ottla
+/// brokers.
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct RefusalsArgs {
@@ -58,7 +59,8 @@ impl RefusalsArgs {
             warn_of_silent(&found.silent);
             if !found.is_everybodys {
                 print_error(
-                    "ottla: showing only your own requests; listing all requests requires Describe on the cluster",
+                    "ottla: showing only your own requests; listing all requests requires the Describe permission on \
+                     the cluster",
                 );
             }
             if self.json {

@@ -192,8 +192,8 @@ pub(super) fn registry_of(env: &Env, urls: &str, values: &BTreeMap<String, Strin
     let in_url = in_url.map(|text| percent_encoding::percent_decode_str(text).decode_utf8_lossy().into_owned());
     let user_info = match get("basic.auth.credentials.source").map(str::to_uppercase).as_deref() {
         Some("SASL_INHERIT") => {
-            let why = "basic.auth.credentials.source=SASL_INHERIT requires a SASL user name and password. \
-                       Either set them, or remove that property and set basic.auth.user.info";
+            let why = "basic.auth.credentials.source=SASL_INHERIT requires a SASL user name and password. Either set \
+                       both, or remove basic.auth.credentials.source and set basic.auth.user.info";
             let (user, password) = sasl_credentials(values).ok_or(why)?;
             Some(format!("{user}:{password}"))
         }
@@ -270,7 +270,7 @@ impl RegistryAccessArgs {
         let why = match self.client.connect(env).await {
             Ok(client) => match discover(&client, properties).await? {
                 Some(registry) => return Ok(Some(registry)),
-                None => "the cluster has no registry, or you lack DescribeConfigs on the cluster".to_owned(),
+                None => "the cluster has no registry, or you lack DescribeConfigs permission on the cluster".to_owned(),
             },
             Err(why) => why.lines().next().unwrap_or_default().to_owned(),
         };

@@ -23,12 +23,16 @@ use ottla_offline::{
 /// Restore a cluster from tiered storage after all of its disks are lost.
 ///
 /// Run this on every new broker and controller, with the configuration that the node will start with, including
-/// ottla.tier.url and the root key if one was used. The first run asks for confirmation and takes over the bucket from
-/// the lost cluster. Runs on the other nodes join the same restore, even after some nodes have started.
+/// ottla.tier.url and the root key if one was used. On the first node, the command asks for confirmation and takes over
+/// the bucket from the lost cluster. On the other nodes, it joins the same restore, even if some nodes have already
+/// started.
 ///
-/// Topics, settings, users, ACLs and groups are restored as of the newest restore point. Tiered and compacted topics
-/// get the records that are in the bucket, and other topics start empty. The command reports what was restored and what
-/// is missing. If it is interrupted, run it again: a broker does not start on an incomplete restore.
+/// Topics, settings, users, ACLs and groups are restored from the newest restore point (a snapshot of the cluster
+/// metadata in the bucket). Tiered topics and compacted topics are restored with the records that are in the bucket.
+/// Other topics start empty.
+///
+/// The command reports what was restored and what is missing. If the command is interrupted, run it again: a broker
+/// does not start on an incomplete restore.
 ///
 /// Exit codes: 0 success, 1 failed or not confirmed, 2 invalid command line or configuration.
 #[derive(Args)]
@@ -56,7 +60,7 @@ pub(super) struct RestoreClusterArgs {
     #[arg(long, value_name = "NAME")]
     skip_topic: Vec<String>,
 
-    /// List the restore points in the bucket without changing anything.
+    /// List the restore points (snapshots of the cluster metadata) in the bucket without changing anything.
     #[arg(long, conflicts_with_all = ["yes", "dry_run", "restore_point"])]
     list: bool,
 

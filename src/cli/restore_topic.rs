@@ -24,8 +24,8 @@ use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 /// The topic is created with its original partitions and settings. Every committed record keeps its offset, key, value,
 /// headers and timestamp. The backups are not modified, and an interrupted restore can be run again.
 ///
-/// Stop the topic's clients first: they can automatically recreate a deleted topic, and offsets cannot be set for a
-/// group with active members.
+/// Stop the topic's clients first. Running clients can automatically recreate a deleted topic, and a group's offsets
+/// cannot be restored while the group has active members.
 ///
 /// Exit codes: 0 success, 1 the restore failed or is incomplete, 2 invalid command line or configuration.
 #[derive(Args)]

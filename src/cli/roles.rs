@@ -18,8 +18,10 @@ use ottla_tools::access::{
 
 /// Create roles from presets, and assign them to users and groups.
 ///
-/// A role's permissions are the ACLs of the principal Role:NAME, which you can also edit with `ottla acls`. Its members
-/// are users and identity provider groups. Listing requires Describe on the cluster, and changes require Alter.
+/// A role's permissions are the ACLs of the principal Role:NAME, which you can also edit with `ottla acls`. A role's
+/// members are users, or groups from your identity provider.
+///
+/// Listing roles requires the Describe permission on the cluster. Changing them requires the Alter permission.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:

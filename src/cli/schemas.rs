@@ -19,11 +19,11 @@ use ottla_tools::remote_registry::{DraftReference, RemoteFailure, RemoteRegistry
 ///
 /// A subject is a named, versioned history of schemas. Serializers use the subject TOPIC-value for a topic's values and
 /// TOPIC-key for its keys. Records refer to their schema by ID. A new version must be compatible with earlier versions;
-/// by default, it must be able to read data written with the latest version.
+/// by default, the new schema must be able to read data written with the previous version.
 ///
 /// Exit codes: 0 success or compatible, 1 the schema is incompatible or invalid, 2 invalid command line or file, 3 the
-/// registry is unreachable, denied access, or did not find the requested item. The subcommands delete and compatibility
-/// exit with code 1 instead of 3.
+/// registry is unreachable, denied access, or did not find the requested item. The `delete` and `compatibility`
+/// subcommands exit with code 1 instead of 3.
 #[derive(Args)]
 #[command(after_help = EXAMPLES)]
 pub(super) struct SchemasArgs {

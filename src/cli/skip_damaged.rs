@@ -15,10 +15,12 @@ use ottla_client::{ClientError, Destination};
 /// Discard a partition's damaged records so that consumers can read past them.
 ///
 /// Brokers automatically repair damaged records from another replica. If no replica has an intact copy, consumers stop
-/// at the damage, and `ottla status` reports the partition and offsets. This command retries the repair, and then
-/// replaces the records with an offset gap. The records are permanently lost. All other records keep their offsets.
+/// at the damage, and `ottla status` reports the partition and offsets.
 ///
-/// Requires Alter on the cluster and Delete on the topic.
+/// This command first retries the repair. If the repair fails, the damaged records are permanently discarded, which
+/// leaves a gap in the offsets. All other records keep their offsets.
+///
+/// Requires the Alter permission on the cluster and the Delete permission on the topic.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes:

@@ -21,8 +21,8 @@ use ottla_tools::upgrade;
 /// With tiered storage or encryption, the command also shows local and tiered data sizes, upload lag, and which topics
 /// are encrypted.
 ///
-/// The full status requires Describe on the cluster; without it, only basic cluster metadata is shown. On Apache Kafka,
-/// the status is limited to what the Admin API provides.
+/// The full status requires the Describe permission on the cluster; without that permission, only basic cluster
+/// metadata is shown. On Apache Kafka, the status is limited to what the Admin API provides.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes:
@@ -135,9 +135,9 @@ fn print_status(status: &ClusterStatus, orders: Option<BalancingRequests>, upgra
         StatusSource::AdminApi => {
             print_line("\nOnly data from Kafka's Admin API is shown. These brokers do not support Ottla's diagnostics.")
         }
-        StatusSource::Metadata => {
-            print_line("\nOnly basic metadata is shown. The full status requires Describe on the cluster.")
-        }
+        StatusSource::Metadata => print_line(
+            "\nOnly basic metadata is shown. The full status requires the Describe permission on the cluster.",
+        ),
     }
 }
 

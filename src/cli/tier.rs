@@ -27,12 +27,15 @@ pub(super) struct TierArgs {
 enum TierVerb {
     /// Rebuild the tiered storage manifest from the objects in the bucket.
     ///
-    /// Use this when `ottla status` reports missing objects or offsets although the bucket still has the records, for
-    /// example after all restore points were lost. The cluster reads the index at the end of every object, and modifies
-    /// no objects. Until the rebuild completes, tiered topics reject writes and serve only the records on local disks.
-    /// The rebuild continues if this command is interrupted.
+    /// The manifest is the cluster's list of the data in tiered storage. Rebuild it if `ottla status` reports missing
+    /// objects or offsets although the bucket still has the records. This can happen after all restore points
+    /// (snapshots of the cluster metadata) are lost.
     ///
-    /// Requires Alter on the cluster.
+    /// The cluster reads the index at the end of every object, and modifies no objects. Until the rebuild completes,
+    /// tiered topics reject writes and serve only the records on local disks. The rebuild continues if this command is
+    /// interrupted.
+    ///
+    /// Requires the Alter permission on the cluster.
     #[command(
         after_help = "Exit codes: 0 success, 1 offsets are missing or the rebuild failed, 2 invalid command line."
     )]

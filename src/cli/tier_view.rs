@@ -42,7 +42,7 @@ fn print_bucket(bucket: &BucketFacts) {
     let (bytes, dead) = (byte_size(bucket.bytes), byte_size(bucket.dead_bytes));
     let restore_point = match bucket.restore_point_age_ms {
         Some(ms) => format!("the restore point is {} old", time_span(ms)),
-        None => "no restore point has been reported yet".into(),
+        None => "no restore point (snapshot of the cluster metadata) has been reported yet".into(),
     };
     print_line(format_args!(
         "\nTiered storage at {place} holds {bytes} in {objects} ({dead} can be reclaimed); {restore_point}"

@@ -52,7 +52,8 @@ pub(super) struct AlterTopicsArgs {
     #[command(flatten)]
     topics: TopicListArgs,
 
-    /// The new total number of partitions. It cannot be reduced later, and keys then map to different partitions.
+    /// The new total number of partitions. Adding partitions cannot be undone, and can change the partition that a key
+    /// maps to.
     #[arg(group = "change")]
     #[arg(long, short = 'p', value_name = "N", value_parser = value_parser!(i32).range(1..))]
     partitions: Option<i32>,
@@ -79,8 +80,8 @@ pub(super) struct DeleteTopicsArgs {
 
 /// Delete the oldest records of topics, up to an offset or a time.
 ///
-/// Shows the new start offset of each partition, and asks for confirmation. Requires Delete on the topics. To delete
-/// records by key, use `ottla erase`.
+/// Shows the new start offset of each partition, and asks for confirmation. Requires the Delete permission on the
+/// topics. To delete records by key, use `ottla erase`.
 #[derive(Args)]
 pub(super) struct DeleteRecordsArgs {
     #[command(flatten)]
@@ -265,7 +266,8 @@ impl TopicChange<'_> {
             None => Ok(()),
             Some((PartitionName { topic, partition }, end)) => Err(format!(
                 "--before {offset}: partition {topic}-{partition} ends at offset {end}, so nothing was deleted. Use \
-                 --partition to select partitions, `end` to delete all records, or @{offset} for a time in milliseconds"
+                 --partition to select partitions, or `--before end` to delete all records. If you meant a Unix time \
+                 in milliseconds, use `--before @{offset}`"
             )),
         }
     }

@@ -18,7 +18,8 @@ use ottla_tools::kafka_tools::{DescribeFilter, Entry, api_versions};
 /// With those flags, the output matches that of kafka-topics.sh, and the command waits up to a minute for a broker to
 /// respond.
 ///
-/// Exit codes: 0 success, 1 failure or invalid command line (2 for an invalid alter or delete-records command line).
+/// Exit codes: 0 success, 1 failure or invalid command line. The `alter` and `delete-records` subcommands exit with
+/// code 2 for an invalid command line.
 #[derive(Args)]
 #[command(infer_long_args = true, after_help = EXAMPLES)]
 pub(super) struct TopicsArgs {

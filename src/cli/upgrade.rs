@@ -21,7 +21,7 @@ use ottla_tools::upgrade;
 /// the previous release cannot read, so every node can roll back. Finalizing raises the feature level ottla.version and
 /// cannot be undone.
 ///
-/// `status` requires Describe on the cluster, and `finalize` also requires Alter.
+/// `status` requires the Describe permission on the cluster. `finalize` also requires the Alter permission.
 #[derive(Args)]
 #[command(after_help = "\
 Exit codes: 0 success, 1 the request failed or was rejected, 2 invalid command line.

@@ -19,8 +19,9 @@ use ottla_tools::access::{AclRecord, UserOverview, UserRights, delete_user, list
 /// Manage SCRAM users and passwords, and show any user's permissions.
 ///
 /// Passwords apply to listeners that use SCRAM-SHA-256 or SCRAM-SHA-512. Users who authenticate with PLAIN,
-/// certificates or tokens are listed only if they have a role or an ACL. Listing requires Describe on the cluster, and
-/// changes require Alter.
+/// certificates or tokens are listed only if they have a role or an ACL.
+///
+/// Listing users requires the Describe permission on the cluster. Changing them requires the Alter permission.
 #[derive(Args)]
 #[command(after_help = "\
 Examples:

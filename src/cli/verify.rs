@@ -15,9 +15,10 @@ use ottla_offline::Report;
 
 /// Check a stopped node's data directories, or a backup, for corruption.
 ///
-/// Checks every byte: the value log (which stores the records), the RocksDB index files, every index entry, batch and
-/// record, the order of offsets and leader epochs, the metadata log, and meta.properties. Nothing is modified. Findings
-/// marked as notes are normal after a crash, and are cleaned up at the next startup.
+/// Checks every byte of the value log (which stores the records), the RocksDB index files, the metadata log and
+/// meta.properties. Every index entry, batch and record is validated, as is the order of offsets and leader epochs.
+///
+/// Nothing is modified. Findings marked as notes are normal after a crash, and are cleaned up at the next startup.
 ///
 /// Exit codes: 0 no damage was found, 1 damage was found, 2 the check could not run, for example because a broker is
 /// running.
@@ -30,8 +31,8 @@ pub(super) struct Verify {
     /// Verify an erasure instead of checking for corruption. FILE is the receipt written by `ottla erase`.
     ///
     /// Searches the directories for the erased records, including deleted data that is still on disk. If --config sets
-    /// up tiered storage, every object in the bucket is searched too. The search also covers other topics that had the
-    /// same name.
+    /// up tiered storage, every object in the bucket is searched too. The search also covers earlier and later topics
+    /// with the same name, if the topic was deleted and recreated.
     ///
     /// Exits with code 1 if an erased record is still readable, or with code 2 if none of the topic's data was found.
     #[arg(long, value_name = "FILE", conflicts_with = "without_keys")]

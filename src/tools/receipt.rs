@@ -18,14 +18,15 @@ const OTHER_KEYS: &str = "records that hold the same data under a different reco
      job started, even if they have one of the erased keys";
 const READABLE_BACKUPS: &str =
     "older backups, disk snapshots, older object versions and freed disk blocks may still contain the erased records";
-const OLD_RINGS: &str = "copies of the key rings and tiered storage keys made before this job can still decrypt \
-     backups. To make these copies unusable, rotate the root key and destroy the previous one";
+const OLD_RINGS: &str = "copies of the key rings (the nodes' encryption key files) and tiered storage keys made before \
+     this job can still decrypt backups. To make these copies unusable, rotate the root key and destroy the previous \
+     root key";
 const PLAIN_BACKUPS: &str = "backups, snapshots and freed disk blocks from before the topic was encrypted";
 const OLD_ROOT: &str = "the old root key is still configured on the nodes. Before you remove it, check that every \
      controller-only node is listed above as completed, and that you no longer need any backup that uses the old key";
-const OTHER_ROOTS: &str = "not all nodes use the new root key, so do not remove the old key yet. Make the new key the \
-     first root key on every node, and restart nodes that read it from an environment variable. Then repeat the \
-     rotation";
+const OTHER_ROOTS: &str = "not all nodes use the new root key, so do not remove the old key yet. On every node, list \
+     the new key first in the key source (ottla.encryption.root.key). Restart any node that reads its keys from an \
+     environment variable. Then repeat the rotation";
 const OLD_TIER: &str = "the brokers cannot reach the tiered storage bucket because ottla.tier.url is no longer set. \
      You must delete the cluster's prefix (all of its objects) from the bucket yourself";
 const CHECK_KEYS: &str =
@@ -66,8 +67,7 @@ impl Receipt {
             )
         };
         let mut not_reached: Vec<String> = awaited.chain(job.departed.iter().map(departed)).collect();
-        not_reached
-            .extend(job.awaits_tier.then(|| "the job's processing of tiered storage has not finished".to_owned()));
+        not_reached.extend(job.awaits_tier.then(|| "the job's work in tiered storage has not finished".to_owned()));
         if job.action == JobAction::RotateRoot && root_keys(&job).len() > 1 {
             not_reached.push(OTHER_ROOTS.to_owned());
         }

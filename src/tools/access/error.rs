@@ -32,7 +32,10 @@ impl From<AccessError> for String {
             }
             AccessError::NotFound(why) | AccessError::Invalid(why) => why,
             AccessError::Client(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
-                format!("{}. Listing requires Describe on the cluster, and changes require Alter", String::from(error))
+                format!(
+                    "{}. Listing requires Describe permission on the cluster, and changes require Alter permission",
+                    String::from(error)
+                )
             }
             AccessError::Client(error) => error.into(),
         }

@@ -98,8 +98,8 @@ pub const PRESETS: &[RolePreset] = &[
     RolePreset {
         name: "operator",
         aliases: &["ClusterAdmin"],
-        summary: "Allows managing all topics, groups, brokers and quotas. Includes Alter on the cluster (for \
-             reassignments), which also allows changing ACLs",
+        summary: "Allows managing all topics, groups, brokers and quotas. Includes the Alter permission on the \
+             cluster, which is needed for reassignments but also allows changing ACLs",
         needs: &[],
         topics: MANAGE_TOPICS,
         groups: MANAGE_GROUPS,

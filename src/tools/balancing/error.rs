@@ -29,8 +29,8 @@ impl From<BalancingError> for String {
         match error {
             BalancingError::NotFound(why) | BalancingError::Invalid(why) => why,
             BalancingError::Client(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => format!(
-                "{}. Balancing needs permissions on the cluster: viewing a plan requires Describe, starting and \
-                 cancelling require AlterConfigs, and removing a node requires Alter",
+                "{}. Balancing needs permissions on the cluster. Viewing a plan requires Describe permission, starting \
+                 and cancelling require AlterConfigs permission, and removing a node requires Alter permission",
                 String::from(error)
             ),
             BalancingError::Client(error) => error.into(),

@@ -320,7 +320,7 @@ impl Probes<'_> {
         let gap = self.batch(Codec::None, Some((id, 5)))?;
         let (code, _) = self.produce(name, gap).await?;
         expect(code, ErrorCode::OutOfOrderSequenceNumber).map_err(|why| format!("sequence gap: {why}"))?;
-        Ok("a duplicate batch is written once, a sequence gap is rejected".into())
+        Ok("a duplicate batch is written only once, and a sequence gap is rejected".into())
     }
 
     async fn corrupt(&mut self, name: &str) -> ProbeResult {

@@ -35,7 +35,8 @@ pub async fn await_diverged(
                 let name = PartitionName::new(&topic.name, it.partition);
                 let why = format!(
                     "{name} is not ready for failback yet. The partition needs a leader, and its records must be fully \
-                     replicated. Any records erased at the source must also be erased in this cluster first"
+                     replicated. If records were erased on the source with `ottla erase`, they must first be erased in \
+                     this cluster too"
                 );
                 diverged.and_then(|it| it.aborted_from.zip(it.diverged.clone())).map(|found| (name, found)).ok_or(why)
             })

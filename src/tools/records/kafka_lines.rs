@@ -152,7 +152,7 @@ impl UnreadProperties {
             if own.iter().any(|beginning| name.starts_with(beginning)) {
                 return Err(format!("the {owner} property {name} is not supported"));
             }
-            warn(&format!("the message {owner} has no property {name}, so it has no effect"));
+            warn(&format!("the message {owner} has no property {name}, so the property has no effect"));
         }
         Ok(())
     }

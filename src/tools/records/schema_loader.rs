@@ -207,7 +207,10 @@ impl LoadedSchema {
             messages.iter().filter_map(|(_, indexes)| values.iter().flatten().find_map(|value| form(indexes, value)));
         match (forms.next(), forms.next()) {
             (only, None) => Ok(only),
-            _ => Err(format!("a key fits several message types of schema {}; specify its bytes with --hex", self.id)),
+            _ => Err(format!(
+                "a key fits several message types of schema {}; specify the key's bytes with --hex",
+                self.id
+            )),
         }
     }
 

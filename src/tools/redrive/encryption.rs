@@ -25,7 +25,8 @@ impl EncryptedTopics {
             if self.has(client, source).await? && !self.has(client, target).await? {
                 return Ok(Some(format!(
                     "{source} is encrypted but {target} is not, or the settings of {target} cannot be read. Make sure \
-                     that {target} has ottla.encrypt=true and that you have the DescribeConfigs permission on it"
+                     that {target} has ottla.encrypt=true and that you have the DescribeConfigs permission on that \
+                     topic"
                 )));
             }
         }

@@ -58,8 +58,8 @@ impl TrustedOrigins {
         let objection = self.of_todays_writers(client, plan, (topic, usage)).await?;
         let earlier = self.suspect_before.get(&partition).map_or(0, |[earlier, _]| *earlier);
         let is_suspect = offset < earlier && !plan.filter.origins.iter().any(|named| named == topic);
-        let why = "these records may have been written by a user without access to the original topic (an earlier \
-             redrive found that such a user could write to the dead-letter topic)";
+        let why = "during an earlier redrive, a user without access to the original topic could write to the \
+             dead-letter topic. That user may have written these records";
         Ok(objection.or(is_suspect.then(|| forgery(plan, why, topic, usage))))
     }
 

@@ -56,8 +56,8 @@ impl Seed {
         for SeedSchema { file, subject, .. } in seed.schemas.iter().filter(|it| seed.topics.contains_key(&it.subject)) {
             let file = file.display();
             seed.warnings.push(format!(
-                "{file}: topic {subject} does not use this schema, because the file defines subject {subject} and the \
-                 topic's values use subject {subject}-value"
+                "{file}: topic {subject} does not use this schema. To use it for the topic's values, name the file \
+                 after subject {subject}-value instead of {subject}"
             ));
         }
         if seed.schemas.is_empty() && seed.topics.is_empty() {
@@ -87,7 +87,10 @@ impl Seed {
             kind @ ("jsonl" | "ndjson" | "txt") => {
                 let records = SeedRecords { file: file.to_owned(), is_json: kind != "txt" };
                 match self.topic(stem, file).map_err(in_file)?.records.replace(records) {
-                    Some(other) => Err(in_file(format!("{} already has this topic's records", other.file.display()))),
+                    Some(other) => Err(in_file(format!(
+                        "{} already has this topic's records; use only one record file per topic",
+                        other.file.display()
+                    ))),
                     None => Ok(()),
                 }
             }

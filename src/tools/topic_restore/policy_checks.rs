@@ -9,7 +9,7 @@ use ottla_base::error::ErrorCode;
 use ottla_client::{ClientError, ConfigChange, ConfigResource, KafkaClient, TopicPlan};
 
 const REMEDY: &str = "Nothing was changed. Exclude the topic from the policy until the restore is complete (see \
-                      `ottla policies set --help`), or restore it under another name with --as";
+                      `ottla policies set --help`), or restore the topic under another name with --as";
 
 /// Checks that a new topic may have the settings that it needs while it is filled.
 pub(super) async fn check_filling(client: &KafkaClient, plan: &TopicPlan) -> Result<(), String> {
@@ -49,7 +49,9 @@ pub(super) async fn check_unprotected(client: &KafkaClient, topic: &str) -> Resu
 /// Explains a violation in the outcome of a request that has the settings for filling. Ignores other errors.
 pub(super) fn explain_filling(outcome: Result<(), ClientError>) -> Result<(), String> {
     match violation(outcome) {
-        Some(why) => Err(format!("{why} A restore disables retention and compaction while it runs. {REMEDY}")),
+        Some(why) => {
+            Err(format!("{why} The restore must temporarily disable retention and compaction for the topic. {REMEDY}"))
+        }
         None => Ok(()),
     }
 }

@@ -34,8 +34,8 @@ macro_rules! rules {
 rules! {
     DENIED Blocker "denied" "The user lacks permissions that the mirror needs on the source's topics, groups or \
         cluster",
-        "Grant the user Describe and DescribeConfigs on the topics, groups and cluster, and Read on the topics. To \
-         skip a topic instead, use --exclude.";
+        "Grant the user the Describe and DescribeConfigs permissions on the topics, groups and cluster, and the Read \
+         permission on the topics. To skip a topic instead, use --exclude.";
     UNREADABLE Blocker "unreadable" "Some of the data to migrate is unavailable on the source",
         "Bring the brokers and partitions back online and run the check again, or skip the topics with --exclude.";
     HANGING Blocker "hanging-transaction"
@@ -59,8 +59,8 @@ rules! {
          group is unused, delete the group.";
     LOST_ENCRYPTION Blocker "lost-encryption"
         "The source encrypts these topics, but the target has no root encryption key",
-        "Set ottla.encryption.root.key on the target. To store these topics in plaintext instead, stop the mirror from \
-        copying the topic setting ottla.encrypt: add it to topic.properties.exclude.";
+        "Set ottla.encryption.root.key on the target. To store these topics in plaintext instead, add ottla.encrypt to \
+        the mirror's topic.properties.exclude, so that this topic setting is not copied.";
 
     HOSTED_RIGHTS Task "hosted-permissions" "These permissions are not Kafka ACLs and are not migrated",
         "Create users and ACLs for your applications on the target (`ottla users`, `ottla acls`). If you rely on the \
@@ -87,7 +87,7 @@ rules! {
     TIERED Task "tiered-storage"
         "The source uses Kafka's tiered storage, whose format Ottla cannot read",
         "The mirror copies the source's tiered data to the target's local disks. Allow extra space and time, because \
-        the estimates omit this data. After the cutover, you can move it to Ottla's tiered storage by setting \
+        the estimates omit this data. After the cutover, you can move the data to Ottla's tiered storage by setting \
         ottla.tier.url and remote.storage.enable.";
     BROKER_SETTINGS Task "broker-settings" "Broker settings are not migrated, and the target's values may differ",
         "Add the settings that you want to keep to the target's server.properties.";
@@ -97,8 +97,8 @@ rules! {
     SHARE_GROUPS Task "share-groups"
         "Share consumers may receive records that they have already acknowledged. Only each share group's start \
         offsets are migrated, not the acknowledgements of later records",
-        "Stop the producers and let the groups acknowledge all records before the cutover. Before Kafka 4.2, the \
-         source does not report share group lag, so records may still be redelivered.";
+        "Stop the producers and let the groups acknowledge all records before the cutover. A source older than Kafka \
+         4.2 does not report share group lag, so records may still be redelivered.";
     LONG_TRANSACTION Task "open-transaction"
         "Some transactions are still open, and the source cannot report whether they are hanging",
         "Run the check again later. A transaction is hanging if it is still open at the same offset after \
@@ -140,8 +140,8 @@ rules! {
         record counts below are approximate",
         "To keep these records, apply the listed retention setting to each topic on the source.";
     FENCES Note "fences" "These ACLs block all users from writing",
-        "The mirror copies such an ACL only if it names specific topics and existed before the mirror was created. The \
-        mirror assumes that you added any other such ACL to stop producers for the cutover, and does not copy it.";
+        "The mirror does not copy ACLs that appear to be meant to stop producers for the cutover. An ACL in this list \
+        is copied only if it names specific topics and existed before the mirror was created.";
     MIRRORED Note "already-there"
         "These topics were already mirrored or imported: they exist on the target with the same topic IDs",
         "Run `ottla migrate compare` to verify that these topics were copied completely.";
