@@ -47,8 +47,8 @@ impl MirroredTopicFacts {
                 (
                     MirrorTrouble::LeftBehind,
                     format!(
-                        "records may be missing because the partition had no leader during the forced cutover. Its end \
-                         offset at the source is {end}"
+                        "records may be missing because the partition had no leader during the forced cutover. The \
+                         partition's end offset at the source is {end}"
                     ),
                 )
             }

@@ -152,7 +152,11 @@ impl fmt::Display for ClientError {
                 write!(f, "{broker} does not support this request: it is not Ottla, or runs an older version")
             }
             ClientError::NoCommonVersion { broker, api, served: None, .. } => {
-                write!(f, "{broker} does not support {}: it may be a controller or run an older version", name(api))
+                write!(
+                    f,
+                    "{broker} does not support {}: it may be a controller, or it may run an older version",
+                    name(api)
+                )
             }
             ClientError::NoCommonVersion { broker, api, wanted, served: Some(served) } => {
                 let (wanted, served) = (range(wanted), range(served));

@@ -210,7 +210,7 @@ pub(crate) fn metadata_request(topics: Option<&[&str]>) -> MetadataRequest {
 /// response has no message, so this explains the error with which Ottla reports a policy violation.
 pub fn check_auto_created(code: i16, topic: &str) -> Result<(), Refusal> {
     const VIOLATION: &str = "a topic policy does not allow creating this topic with the default settings; create it \
-                             explicitly, or see `ottla refusals` for the rule";
+                             explicitly, or run `ottla refusals` to see which rule was violated";
     let is_violation = code == ErrorCode::InvalidTopicException.code() && check_topic_name(topic).is_ok();
     Refusal::check_with(code, topic, is_violation.then(|| text(VIOLATION)).as_ref())
 }

@@ -217,8 +217,8 @@ impl Image<'_> {
         if names.len() != passwords.len() {
             let (names, passwords) = (names.len(), passwords.len());
             return Err(format!(
-                "KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS must have the same number of entries, but have {names} \
-                 and {passwords} entries respectively"
+                "KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS must have the same number of entries, but the first has \
+                 {names} and the second has {passwords}"
             ));
         }
         Ok(names.into_iter().zip(passwords).collect())

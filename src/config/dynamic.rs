@@ -178,8 +178,8 @@ fn only_static(row: &SettingRow, text: &str) -> Option<&'static str> {
     }
     let is_placeholder = |rest: &str| rest.split_once('}').is_some_and(|(inside, _)| inside.contains(':'));
     (row.sensitive() && text.split("${").skip(1).any(is_placeholder)).then_some(
-        "contains a config provider placeholder, which is not supported in dynamic settings. Placeholders are not \
-         resolved here, so the placeholder text would be used as the secret",
+        "contains a config provider placeholder, which is not supported in dynamic settings. The placeholder text \
+         itself would be used as the secret",
     )
 }
 

@@ -28,8 +28,8 @@ impl ProxyNetworks {
 pub fn unexpected_proxy_header(first_bytes: &[u8]) -> Option<String> {
     let version = [b"PROX", b"\r\n\r\n"].iter().position(|start| first_bytes.starts_with(*start))? + 1;
     Some(format!(
-        "the connection begins with a PROXY protocol header (version {version}), but its address is not a trusted \
-         proxy. To accept the header, add the address to listener.name.<listener>.{PROXY_NETWORKS}"
+        "the connection begins with a PROXY protocol header (version {version}), but its source address is not a \
+         trusted proxy. To accept the header, add the address to listener.name.<listener>.{PROXY_NETWORKS}"
     ))
 }
 

@@ -240,16 +240,17 @@ const THROTTLED: &str = "[partitionId]:[brokerId],... or *";
 const THREADS: &str = "Ottla has one shared thread pool instead of Kafka's separate pools";
 const NO_RELOGIN: &str = "Ottla requests a ticket from the KDC when a new connection needs one";
 const OF_KAFKA: &str =
-    "only Kafka's built-in classes and Strimzi's OAuth classes are recognized; any other fails startup";
-const OF_JAVA: &str = "the standard Java values are accepted and ignored; startup fails with any other value";
+    "only Kafka's built-in classes and Strimzi's OAuth classes are recognized; startup fails with any other class";
+const OF_JAVA: &str = "Java's standard values for this setting are accepted and ignored; startup fails with any other \
+    value";
 const REFUSED: &str = "Java classes cannot be loaded, so startup fails if a class is specified";
 const OWN_POLICIES: &str = "startup fails if a class is specified; use ottla.topic.policies instead";
 const BY_FACTOR: &str = "only sasl.login.refresh.window.factor determines when a token is refreshed";
 const UNSIGNED: &str = "Ottla does not generate JWT assertions; it reads them from sasl.oauthbearer.assertion.file";
 const NO_WARMUP: &str = "like Kafka 4.4, Ottla does not assign warm-up tasks";
 const NO_JVM: &str = "Java classes cannot be loaded";
-const SMALL_INDEX: &str = "this setting only limits the size of uploads to tiered storage, because Ottla has no \
-                           segment index files";
+const SMALL_INDEX: &str = "Ottla has no segment index files. The only effect of this setting is to limit the size of \
+                           uploads to tiered storage";
 const NO_SEGMENTS: &str = "the storage engine does not use segment or index files";
 const SYNCED: &str = "records are synced to disk before they are acknowledged; see ottla.sync.before.ack";
 const NO_PURGATORY: &str = "Ottla has no request purgatory that needs periodic purging";
@@ -285,21 +286,22 @@ settings! {
 
     section "Topics and messages" {
         "ottla.topic.policies" ottla_topic_policies: String = "", Any, ClusterWide, Yes,
-            "The topic policies, as a JSON array. A policy limits the partitions, replication factor and settings of \
-             the topics whose names match its patterns, and can protect them against deletion. `ottla policies` \
-             manages this setting. It cannot be set dynamically for a single broker.";
+            "The topic policies, as a JSON array. Each policy applies to the topics whose names match its patterns. A \
+             policy limits the partition count, replication factor and settings of those topics, and can protect them \
+             against deletion. Use `ottla policies` to manage this setting. A dynamic value must be cluster-wide, not \
+             per broker.";
     }
     section "Log" {
         hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
-            "The delay after startup before the first retention check. A value of 30 seconds (the default) or less is \
-             capped at log.retention.check.interval.ms.";
+            "The delay after startup before the first retention check. If the value is 30 seconds (the default) or \
+             less, the broker waits for this delay or for log.retention.check.interval.ms, whichever is shorter.";
     }
     section "PROXY protocol" {
         "ottla.proxy.protocol.networks" ottla_proxy_protocol_networks: Vec<String> = "",
             Custom { check: crate::proxy_protocol::check, allowed: "IP addresses and CIDR networks" }, ReadOnly, Yes,
-            "The load balancers whose connections must begin with a PROXY protocol header (version 1 or 2). ACLs, \
-             limits and logs then use the client address in the header. Set it for one listener, with the prefix \
-             listener.name.<listener>.";
+            "The addresses of trusted load balancers. Connections from these addresses must begin with a PROXY \
+             protocol header (version 1 or 2). ACLs, limits and logs use the client address in the header. Configure \
+             each listener separately, as in `listener.name.<listener>.ottla.proxy.protocol.networks`.";
     }
     section "Disk health" {
         "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
@@ -314,14 +316,14 @@ settings! {
     section "Tiered storage" {
         "ottla.tier.restore.point.retention.ms" ottla_tier_restore_point_retention_ms: i64 = "-1", AtLeast(-1),
             ClusterWide, Yes,
-            "How long restore points (metadata snapshots in the bucket) and the data they refer to are kept. The value \
-             is capped at one third of ottla.reclaim.delay.max.ms, which gives a cap of 8 hours by default. -1 uses \
-             the cap, unless ottla.tier.delete.delay.ms is below its default: then -1 means six times \
-             ottla.tier.delete.delay.ms.";
+            "How long restore points (metadata snapshots in the bucket) and the data they refer to are kept. The \
+             maximum is one third of ottla.reclaim.delay.max.ms (a maximum of 8 hours by default). A value of -1 \
+             normally selects the maximum. If you have lowered ottla.tier.delete.delay.ms below its default, -1 \
+             selects six times that delay instead.";
         "ottla.tier.metadata.runs" ottla_tier_metadata_runs: i32 = "8192", AtLeast(1), ClusterWide, Yes,
-            "The maximum number of tiered storage entries in the cluster metadata. Each entry describes one uploaded \
-             offset range. Older entries are moved to an index in the bucket. The limit is raised if necessary to \
-             allow two entries per tiered partition.";
+            "The maximum number of uploaded offset ranges that the cluster metadata tracks. Beyond this limit, older \
+             ranges are tracked in an index in the tiered storage bucket instead. The effective limit is always at \
+             least two ranges per tiered partition.";
         "ottla.tier.sse" ottla_tier_sse: Option<String> = null, OneOf(&["AES256", "aws:kms", "aws:kms:dsse"]), ReadOnly,
             Yes,
             "The server-side encryption to request for S3 uploads. Set it if the bucket policy requires it.";
@@ -546,16 +548,16 @@ settings! {
         "cordoned.log.dirs" cordoned_log_dirs: Vec<String> = "", Distinct, PerBroker, Yes,
             "The data directories in which no new replicas are placed.";
         "log.segment.bytes" log_segment_bytes: i32 = "1073741824", AtLeast(1048576), ClusterWide,
-            Partly("there are no segment files. Instead, this setting limits both the size of a record batch and the \
-                    amount of new data that waits to be compacted or uploaded to tiered storage"),
+            Partly("there are no segment files. This setting limits the size of a record batch, and how much new data \
+                    can accumulate before it is eligible for compaction or for upload to tiered storage"),
             "The maximum size of a log segment.";
         "log.roll.ms" log_roll_ms: Option<i64> = null, Any, ClusterWide,
-            Partly("there are no segment files. Retention deletes whole offset ranges instead, and this setting limits \
-                    the time span of each range"),
+            Partly("there are no segment files. Instead, retention deletes records one offset range at a time. This \
+                    setting limits the time span that each range covers"),
             "The age at which a log segment is rolled. Defaults to log.roll.hours.";
         "log.roll.hours" log_roll_hours: i32 = "168", AtLeast(1), ReadOnly,
-            Partly("there are no segment files. Retention deletes whole offset ranges instead, and this setting limits \
-                    the time span of each range"),
+            Partly("there are no segment files. Instead, retention deletes records one offset range at a time. This \
+                    setting limits the time span that each range covers"),
             "The age at which a log segment is rolled, in hours.";
         "log.roll.jitter.ms" log_roll_jitter_ms: Option<i64> = null, Any, ClusterWide, Ignored(NO_SEGMENTS),
             "The maximum random jitter applied to the segment roll time. Defaults to log.roll.jitter.hours.";
@@ -1045,7 +1047,8 @@ settings! {
             "The callback handler class that verifies SASL credentials.";
         "sasl.kerberos.service.name" sasl_kerberos_service_name: Option<String> = null, Any, PerBroker,
             Yes,
-            "The first part of the brokers' Kerberos principals. Defaults to that of this node's principal.";
+            "The Kerberos service name of the brokers, such as `kafka` in `kafka/host@REALM`. Defaults to the service \
+             name in this node's principal.";
         "sasl.oauthbearer.jwks.endpoint.url" sasl_oauthbearer_jwks_endpoint_url: Option<String> = null, Any, ReadOnly,
             Yes,
             "The URL of the identity provider's JSON Web Key Set (JWKS), used to verify token signatures.";
@@ -1156,8 +1159,8 @@ settings! {
         "telemetry.max.bytes" telemetry_max_bytes: i32 = "1048576", AtLeast(1), ReadOnly, Yes,
             "The maximum size of the metrics that a client can push in one request.";
         "metadata.log.dir" metadata_log_dir: Option<String> = null, Any, ReadOnly,
-            Ignored("metadata is stored in the first directory of log.dirs, and stays there if you reorder the list \
-                     later"),
+            Ignored("metadata is stored in the first directory of log.dirs. Reordering log.dirs later does not move \
+                     the metadata"),
             "The directory for the cluster metadata log.";
         "metadata.log.segment.bytes" metadata_log_segment_bytes: i32 = "1073741824", AtLeast(8388608), ReadOnly,
             Ignored(NO_SEGMENTS),
@@ -1193,8 +1196,8 @@ settings! {
             "The age at which records are uploaded to tiered storage. -1 uses log.local.retention.ms.";
         "log.remote.copy.lag.bytes" log_remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
-            "The amount of newer data, in bytes, that must follow a record in its partition before the record is \
-             uploaded to tiered storage. -1 uses log.local.retention.bytes.";
+            "Delays uploads to tiered storage by size: a record is uploaded once this many bytes have been appended to \
+             the partition after it. -1 uses log.local.retention.bytes.";
         "remote.log.storage.manager.class.name" remote_log_storage_manager_class_name: Option<String> = null, Any,
             ReadOnly, Ignored(TIER_OWN),
             "The Java class of the remote storage plugin.";
@@ -1427,14 +1430,14 @@ settings! {
     }
     section "Ottla-specific settings" {
         "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, ClusterWide, Yes,
-            "Whether replicas acknowledge records without waiting for fsync, which is Kafka's behavior. If true, \
-             acknowledged records can be lost if all replicas crash. Transactions, compacted topics and internal \
-             topics always wait for fsync. Before you enable this setting, upgrade every controller to a version that \
-             supports it.";
+            "Whether replicas acknowledge records before fsync, as Kafka does. With this setting enabled, acknowledged \
+             records can be lost if all replicas crash. Transactions, compacted topics and internal topics always wait \
+             for fsync. Before you enable this setting, upgrade every controller to a version that supports it.";
         "ottla.arrange.batches" ottla_arrange_batches: bool = "true", Any, ReadOnly, Yes,
             "Whether the broker uses spare disk bandwidth to speed up later reads. Ottla writes all partitions to \
-             shared files. If true, it later rewrites the files so that each partition's batches are stored together. \
-             If false, it rewrites only badly fragmented files, whose fragments average under 4 KiB.";
+             shared files. If true, the broker rewrites these files in the background so that each partition's batches \
+             are stored together. If false, the broker rewrites only badly fragmented files (those with an average \
+             fragment size below 4 KiB).";
         "ottla.authorizer.log.rate.max" ottla_authorizer_log_rate_max: i32 = "100", AtLeast(1), ReadOnly, Yes,
             "The maximum number of authorization denials logged per second. The next log line reports how many denials \
              were omitted.";
@@ -1448,27 +1451,28 @@ settings! {
         "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
             "The percentage of the machine's unused memory that the caches can borrow to serve lagging consumers. The \
              read cache and the tail cache (recently appended batches) can each grow by this amount beyond their \
-             configured size. The caches shrink when the memory is needed elsewhere, and stay within the container's \
-             memory limit.";
+             configured size. Both caches shrink when the memory is needed elsewhere. They never grow beyond the \
+             container's memory limit.";
         "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
-            "Whether the broker writes up to 1 MiB of zeros ahead of the data in a file, so that small writes do not \
-             have to extend the file. This setting is unrelated to log.preallocate. Preallocation lowers median \
-             latency but raises 99th percentile latency. Disable preallocation on copy-on-write file systems such as \
-             ZFS and Btrfs.";
+            "Whether the broker preallocates file space by writing up to 1 MiB of zeros past the end of the data, so \
+             that small writes do not have to extend the file. Preallocation lowers median latency but raises 99th \
+             percentile latency. Disable it on copy-on-write file systems such as ZFS and Btrfs. This setting is \
+             unrelated to log.preallocate.";
         "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
             "The maximum decompressed size of a record batch. With -1, the limit is 100 MiB or 100 times \
              max.message.bytes, whichever is larger.";
         "ottla.memory.bytes" ottla_memory_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
             "The broker's memory limit, shared by requests, responses, caches and compaction. The minimum is 128 MiB. \
-             The maximum is the memory available to the host or container, and larger values are capped. -1 selects \
-             the maximum.";
+             If the value is -1 or exceeds the memory available to the host or container, the limit is the available \
+             memory.";
         "ottla.metrics.listener" ottla_metrics_listener: String = "127.0.0.1:9404",
             Custom { check: rules::metrics_listener, allowed: "{host}:{port}, or empty" }, ReadOnly, Yes,
             "The address on which metrics are served over HTTP. An empty value disables the endpoint.";
         "ottla.old.request.versions.enable" ottla_old_request_versions_enable: bool = "false", Any, ClusterWide, Yes,
             "Whether the broker accepts old API versions that Kafka 4.0 removed. Some old clients, such as sarama 1.38 \
-             with its default configuration, need them. This setting does not restore old Produce or Fetch versions.";
+             with its default configuration, need these versions. The removed Produce and Fetch versions remain \
+             unsupported.";
         "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
             "The base size of the cache that lagging consumers share for batches read from disk. The cache can grow \
              larger while the machine has unused memory; see ottla.idle.memory.percent.";
@@ -1481,10 +1485,10 @@ settings! {
             "The token claim that lists the user's groups, such as `groups` or `realm_access.roles`. ACLs refer to \
              these groups as `Group:name`. If not set, clients belong to no groups.";
         "ottla.seal.delay.ms" ottla_seal_delay_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
-            "The maximum delay before newly written batches are sorted by partition on disk. If the value is one \
-             minute or less, the broker normally sorts batches before the delay expires, while they are still in \
-             memory. A longer delay keeps more of each partition's data together, but the broker must read the batches \
-             back from disk.";
+            "The broker first writes batches in arrival order, and later rewrites them grouped by partition. This \
+             setting is the maximum delay before that rewrite. With a value of one minute or less, the rewrite \
+             normally happens earlier, while the batches are still in memory. A larger value keeps more of each \
+             partition's data together, but the broker must read the batches back from disk.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
             Ignored("Ottla never delays reading from a socket"),
             "How long to delay reading from a producer's socket so that several requests can be read at once.";
@@ -1497,9 +1501,10 @@ settings! {
         "ottla.confirmed.directory.id" ottla_confirmed_directory_id: Option<String> = null,
             Custom { check: rules::confirmed_directory, allowed: "any, none, or a directory ID" }, ReadOnly, Yes,
             "Allows a controller in a static quorum to rejoin with an empty metadata directory, such as after a disk \
-             replacement. Set it to the new directory's ID. `any` allows every directory, and `none` allows no \
-             directory. If not set, only a directory formatted with `storage format` is allowed. The container image \
-             sets `none`, because it formats every empty volume automatically.";
+             replacement. Specify the ID of the new directory, `any` to allow every empty directory, or `none` to \
+             allow no empty directory. By default, the controller can rejoin only if the directory was formatted with \
+             `ottla storage format`. The container image uses `none`, because the image formats every empty volume \
+             automatically.";
         "ottla.initial.controllers" ottla_initial_controllers: Vec<String> = "",
             Custom { check: rules::voters, allowed: "{id}@{host}:{port},..." }, ReadOnly, Yes,
             "The initial voters of a dynamic quorum, as an alternative to `storage format --initial-controllers`. The \
@@ -1520,13 +1525,13 @@ settings! {
             "Whether the controller continuously balances replicas and leaders. Balancing moves replicas onto new \
              brokers and off full disks, and replaces the replicas of lost brokers.";
         "ottla.balance.once" ottla_balance_once: bool = "false", Any, ClusterWide, Yes,
-            "Makes the controller balance replicas across brokers once. `ottla balance` sets it, and the controller \
-             removes it when the balancing run completes. You cannot set it in the configuration file.";
+            "Requests a one-time balancing of replicas across brokers. `ottla balance` enables this setting, and the \
+             controller removes the setting when balancing completes. It is not allowed in the configuration file.";
         "ottla.balance.once.replication.factor" ottla_balance_once_replication_factor: i16 = "1", AtLeast(1),
             ClusterWide, Yes,
-            "The minimum replication factor for a single balancing run (ottla.balance.once). The run adds replicas to \
-             partitions that are below this replication factor. The controller removes this setting when the run \
-             completes.";
+            "The minimum replication factor to apply during one-time balancing (see ottla.balance.once). The \
+             controller adds replicas to partitions that have fewer than this number, and removes this setting when \
+             balancing completes.";
         "ottla.balance.moves.max" ottla_balance_moves_max: i32 = "10", Between(1, 1000), ClusterWide, Yes,
             "The maximum number of reassignments that the controller runs concurrently across the cluster.";
         "ottla.balance.throttle.bytes.per.second" ottla_balance_throttle_bytes_per_second: i64 = "52428800",
@@ -1535,11 +1540,11 @@ settings! {
              separately to incoming and outgoing traffic. Replication of newly produced records is not throttled.";
         "ottla.balance.disk.percent.max" ottla_balance_disk_percent_max: i32 = "85", Between(10, 100), ClusterWide, Yes,
             "The maximum disk usage of a broker, in percent. Automatic reassignments never fill a broker beyond this \
-             limit, and balancing moves replicas off any broker that exceeds it. Usage is calculated as replica size / \
-             (replica size + free space).";
+             limit, and balancing moves replicas off any broker that exceeds it. Usage is calculated as used / (used + \
+             free), where used is the total size of the broker's replicas.";
         "ottla.balance.broker.gone.ms" ottla_balance_broker_gone_ms: i64 = "1800000", AtLeast(0), ClusterWide, Yes,
             "How long a broker can be down before balancing treats it as lost and recreates its replicas on other \
-             brokers. Until then, reassignments wait for the broker to return.";
+             brokers. During this period, reassignments wait for the broker to return.";
     }
     section "Tiered storage" {
         "ottla.tier.url" ottla_tier_url: String = "", Any, ReadOnly, Yes,
@@ -1586,8 +1591,8 @@ settings! {
              complete.";
         "ottla.tier.take.over" ottla_tier_take_over: i64 = "-1", AtLeast(-1), ClusterWide, Yes,
             "Lets this cluster take over a tiered storage location that another cluster owns. Use this setting only if \
-             the other cluster is permanently shut down. Set it to the generation number shown in this cluster's \
-             `/health/ready` response. -1 disables takeover.";
+             the other cluster is permanently shut down. The value is the generation number that identifies the \
+             current owner; this cluster's `/health/ready` response shows the number. A value of -1 disables takeover.";
     }
     section "Encryption at rest" {
         "ottla.encryption.root.key" ottla_encryption_root_key: Option<Password> = null, Any, ReadOnly, Yes,
@@ -1597,7 +1602,7 @@ settings! {
         "ottla.encryption.key.ring" ottla_encryption_key_ring: String = "", Any, ReadOnly, Yes,
             "The path to this node's key ring, the file that holds its encryption keys. The key ring is itself \
              encrypted with the root key. The default is `key-ring` in the data directory that holds the metadata. \
-             Back up the key ring separately: data backups do not include it, and you need it to read them.";
+             Back up the key ring separately: data backups do not include the key ring, and cannot be read without it.";
         "ottla.encrypt" ottla_encrypt: bool = "false", Any, ClusterWide, Yes,
             "Whether topics are encrypted by default. If true, ottla.encrypt=true is set on every new or existing \
              topic that does not set it explicitly. These topics stay encrypted if you later change the default. \
@@ -1614,8 +1619,8 @@ settings! {
             AtLeast(1), ClusterWide, Yes,
             "The maximum rate at which a broker fetches for each mirror, in bytes per second.";
         "ottla.mirror.stop.quiet.ms" ottla_mirror_stop_quiet_ms: i64 = "1000", AtLeast(0), ClusterWide, Yes,
-            "How long the source cluster's end offsets must remain unchanged during a cutover before the mirror \
-             assumes that producers have stopped writing to the source.";
+            "How long the source cluster's end offsets must remain unchanged during a mirror's cutover. After this \
+             time, the mirror assumes that producers have stopped writing to the source.";
     }
     section "Console" {
         "ottla.console.listener" ottla_console_listener: String = "127.0.0.1:9480", WEB_ADDRESS, ReadOnly, Yes,
@@ -1658,9 +1663,9 @@ settings! {
         "ottla.registry.mode.mutability" ottla_registry_mode_mutability: bool = "true", Any, ReadOnly, Yes,
             "Whether the mode of the registry or of a subject can be changed through the /mode endpoint.";
         "ottla.registry.group.id" ottla_registry_group_id: String = "schema-registry", Any, ReadOnly, Yes,
-            "Prevents Ottla's schema registry and an external one, such as Confluent's, from both writing schemas. Set \
-             it to the group ID that the external registry uses for leader election. Ottla's registry is read-only \
-             while that group has members.";
+            "The group ID that an external schema registry, such as Confluent's, uses for leader election. While that \
+             group has members, Ottla's schema registry is read-only, so that the two registries never write schemas \
+             at the same time.";
         "ottla.registry.timeout.ms" ottla_registry_timeout_ms: i32 = "10000", AtLeast(1), ReadOnly, Yes,
             "How long a registry request waits for the leader of the schemas topic.";
         "ottla.registry.versions.max" ottla_registry_versions_max: i64 = "1000000", AtLeast(0), ReadOnly, Yes,
@@ -1669,8 +1674,8 @@ settings! {
         "ottla.registry.bytes.max" ottla_registry_bytes_max: i64 = "268435456", AtLeast(0), ReadOnly, Yes,
             "The maximum total size of the registry's schemas and settings. Every node keeps all of them in memory.";
         "ottla.registry.work.steps.max" ottla_registry_work_steps_max: i64 = "20000000", AtLeast(1), ReadOnly, Yes,
-            "Limits the CPU work of parsing one schema, checking its compatibility, or converting one record to or \
-             from JSON. A value of 10000000 allows about one second of CPU time.";
+            "The maximum CPU work, in steps, for one operation: parsing a schema, checking its compatibility, or \
+             converting a record to or from JSON. Ten million steps take about one second of CPU time.";
         "ottla.rest.listener" ottla_rest_listener: String = "", WEB_ADDRESS, ReadOnly, Yes,
             "The address that the REST proxy listens on, typically with port 8082. An empty value disables the proxy.";
         "ottla.rest.consumer.instance.timeout.ms" ottla_rest_consumer_instance_timeout_ms: i32 = "300000", AtLeast(1),
@@ -1788,10 +1793,9 @@ settings! {
             "Whether a mirror truncates its copy of a partition when the source cluster has lost records. If false, \
              mirroring of the affected partition fails.";
         hidden "ottla.ack.from.memory" ottla_ack_from_memory: bool = "false", Any, PerTopic, Yes,
-            "Whether replicas acknowledge records without waiting for fsync, which is Kafka's behavior. If true, \
-             acknowledged records can be lost if all replicas crash. Transactions, compacted topics and internal \
-             topics always wait for fsync. Before you enable this setting, upgrade every controller to a version that \
-             supports it.",
+            "Whether replicas acknowledge records before fsync, as Kafka does. With this setting enabled, acknowledged \
+             records can be lost if all replicas crash. Transactions, compacted topics and internal topics always wait \
+             for fsync. Before you enable this setting, upgrade every controller to a version that supports it.",
             from &[("ottla.ack.from.memory", 1)];
         hidden "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1),
             PerTopic, Yes,
@@ -1801,8 +1805,8 @@ settings! {
         "preallocate" preallocate: bool = "false", Any, PerTopic, Ignored(NO_SEGMENTS),
             "Whether segment files are preallocated to their full size.", from &[("log.preallocate", 1)];
         "remote.copy.lag.bytes" remote_copy_lag_bytes: i64 = "-1", AtLeast(-1), PerTopic, Yes,
-            "The amount of newer data, in bytes, that must follow a record in its partition before the record is \
-             uploaded to tiered storage. -1 uses local.retention.bytes.",
+            "Delays uploads to tiered storage by size: a record is uploaded once this many bytes have been appended to \
+             the partition after it. -1 uses local.retention.bytes.",
             from &[("log.remote.copy.lag.bytes", 1)];
         "remote.copy.lag.ms" remote_copy_lag_ms: i64 = "0", AtLeast(-1), PerTopic, Yes,
             "The age at which records are uploaded to tiered storage. -1 uses local.retention.ms.",
@@ -1830,9 +1834,9 @@ settings! {
             "The maximum random jitter applied to the segment roll time.",
             from &[("log.roll.jitter.ms", 1), ("log.roll.jitter.hours", HOUR_MS)];
         "segment.ms" segment_ms: i64 = "604800000", AtLeast(1), PerTopic,
-            Partly("there are no segment files. Retention deletes whole offset ranges instead, and this setting limits \
-                    the time span of each range. It also limits how long new records wait before they can be compacted \
-                    or uploaded to tiered storage"),
+            Partly("there are no segment files. Instead, retention deletes records one offset range at a time. This \
+                    setting limits the time span that each range covers. It also limits how long new records wait \
+                    before they can be compacted or uploaded to tiered storage"),
             "The age at which a log segment is rolled.", from &[("log.roll.ms", 1), ("log.roll.hours", HOUR_MS)];
         "unclean.leader.election.enable" unclean_leader_election_enable: bool = "false", Any, PerTopic,
             Yes,

@@ -80,7 +80,7 @@ impl RequestFaultSpec {
         let node = self.node.map(|id| cluster.node(id)).transpose()?;
         let checked = || match self.count {
             Some(0) => {
-                Err("count: expected 1 or more. Use null to affect all requests until the faults are cleared".into())
+                Err("count: expected 1 or more, or null to affect all requests until the faults are cleared".into())
             }
             _ => Ok((api_key(&self.api)?, self.effect(kind)?)),
         };

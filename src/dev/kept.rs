@@ -44,7 +44,8 @@ impl KeptDir {
             Err(_) if is_unused(path).map_err(|why| failed(&why))? => None,
             Err(_) => {
                 let why = "the directory is not empty, and was not created by `ottla dev`. Specify a new or empty \
-                           directory. To start a regular broker on its data directory, use `ottla --data-dir`";
+                           directory. If this is the data directory of a regular broker, start that broker with \
+                           `ottla --data-dir`";
                 return Err(failed(&why));
             }
         };

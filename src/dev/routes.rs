@@ -16,8 +16,8 @@ use ottla_web::{PlainRequest, WebResponse};
 
 const BODY_BYTES_MAX: usize = 4096;
 
-const ROUTES: &str = "GET /faults, DELETE /faults, and POST /faults/ followed by error, delay, drop, move-leader, \
-                      stop-node, start-node, fill-disk, free-disk or clear";
+const ROUTES: &str = "GET /faults, DELETE /faults, and POST /faults/ACTION, where ACTION is error, delay, drop, \
+                      move-leader, stop-node, start-node, fill-disk, free-disk or clear";
 
 /// Never returns.
 pub(crate) fn serve(env: &Env, listener: Box<dyn Listener>, cluster: &Arc<DevCluster>) -> BoxFuture<'static, ()> {

@@ -53,8 +53,8 @@ metrics! {
     PARTITION_COUNT Gauge "kafka_server_replicamanager_partitioncount" [] "Partitions hosted by this broker.";
     LATE_TRANSACTIONS Gauge "kafka_server_replicamanager_partitionswithlatetransactionscount" []
         "Partitions led by this broker that have a hanging transaction. A transaction is considered hanging once it \
-         has been idle for five minutes longer than transaction.max.timeout.ms. Find it with `kafka-transactions.sh \
-         find-hanging`.";
+         has been idle for transaction.max.timeout.ms plus five minutes. To list these transactions, run \
+         `kafka-transactions.sh find-hanging`.";
     VERIFICATION_FAILURES Counter "kafka_server_addpartitionstotxnmanager_verificationfailurerate_total" []
         "Transactional writes rejected because the broker could not verify that the partition had been added to the \
          transaction.";
@@ -162,8 +162,8 @@ metrics! {
     FAILED_LOGINS Counter "kafka_server_socket_server_metrics_failed_authentication_total" ["listener"]
         "Connections that failed the TLS handshake or SASL authentication.";
     CERTIFICATE_EXPIRY Gauge "ottla_certificate_expiry_timestamp_seconds" ["listener" "store"]
-        "Certificate expiry time, as a Unix timestamp. With the label store=key, this is when the first certificate in \
-         the keystore expires. With store=trust, it is when the last certificate in the truststore expires.";
+        "Certificate expiry time, as a Unix timestamp. For the label store=key, the value is the earliest expiry time \
+         in the keystore. For store=trust, the value is the latest expiry time in the truststore.";
     QUOTA_THROTTLE Gauge "kafka_server_quota_throttle_time" ["resource" "user" "clientId"]
         "Average throttle time of a client that exceeds its quota, in milliseconds. The `user` label is empty for a \
          quota set only by client ID, and `clientId` is empty for a quota set only by user.";
@@ -214,9 +214,8 @@ metrics! {
         "Records delivered to share group members, including redeliveries. The count resets when the leader changes, \
          or when the group resumes after being inactive.";
     SHARE_ARCHIVED Counter "ottla_share_archived_records_total" ["group" "topic" "partition"]
-        "Records that a share group archived because they were rejected or reached the delivery limit. Archived \
-         records are not delivered again. The count resets when the partition leader changes or an idle group starts \
-         consuming again.";
+        "Records that a share group will not deliver again (archived records), because they were rejected or reached \
+         the delivery limit. The count resets when the leader changes, or when the group resumes after being inactive.";
     SHARE_ACKNOWLEDGED Counter "kafka_server_sharegroupmetrics_recordacknowledgements_total" ["ackType"]
         "Records acknowledged by share group members, by type: Accept, Release, Reject or Renew.";
     DEAD_LETTERS Counter "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total" ["group"]
@@ -243,9 +242,9 @@ metrics! {
         "Time since a mirror last received metadata from its source cluster. Absent until the source first responds. \
          Reported by the live broker with the lowest ID.";
     MIRROR_LATE Gauge "ottla_mirror_late_records" ["mirror" "stop"]
-        "Number of offsets on a mirror's source cluster that are missing from this cluster after the cutover. The \
-         `stop` label shows how the mirror was stopped: `drained` or `forced`. Reported by the live broker with the \
-         lowest ID.";
+        "Number of offsets that exist on a mirror's source cluster but are missing from this cluster after the \
+         cutover. The `stop` label is `drained` for a planned cutover and `forced` for a forced one. Reported by the \
+         live broker with the lowest ID.";
     TIER_COPY_BYTES Counter "kafka_server_brokertopicmetrics_remotecopybytes_total" ["topic"]
         "Bytes uploaded to tiered storage. Tiered storage metrics are present only if ottla.tier.url is set.";
     TIER_COPY_REQUESTS Counter "kafka_server_brokertopicmetrics_remotecopyrequests_total" ["topic"]
@@ -264,8 +263,8 @@ metrics! {
     TIER_DELETE_ERRORS Counter "kafka_server_brokertopicmetrics_remotedeleteerrors_total" ["topic"]
         "Failed requests to delete a partition's oldest records from tiered storage.";
     TIER_START_REQUESTS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstaterequests_total" ["topic"]
-        "Attempts by followers to initialize a replica from tiered storage, so that they can skip records that are \
-         already uploaded.";
+        "Attempts by followers to rebuild a partition's state from tiered storage instead of replicating the records \
+         that are already uploaded.";
     TIER_START_ERRORS Counter "kafka_server_brokertopicmetrics_buildremotelogauxstateerrors_total" ["topic"]
         "Failed attempts by followers to rebuild a partition's state from tiered storage.";
     TIER_LAG_BYTES Gauge "kafka_server_brokertopicmetrics_remotecopylagbytes" ["topic"]
@@ -334,8 +333,8 @@ metrics! {
         "Node ID of the metadata quorum leader, or -1 if none.";
     RAFT_HIGH_WATERMARK Gauge "kafka_server_raftmetrics_high_watermark" [] "High watermark of the metadata log.";
     RAFT_LOG_END Gauge "kafka_server_raftmetrics_log_end_offset" []
-        "End offset of the metadata log on this node. Unlike in Kafka, each uncommitted batch adds only 1 to this \
-         value, regardless of how many records it contains.";
+        "End offset of the metadata log on this node. Unlike Kafka, Ottla counts each uncommitted batch as one offset, \
+         regardless of how many records the batch contains.";
     RAFT_STATE Gauge "kafka_server_raftmetrics_current_state" ["current_state"]
         "This node's quorum state, given in the label: leader, follower, candidate or observer. The value is always 1.";
     RAFT_VOTE Gauge "kafka_server_raftmetrics_current_vote" []
@@ -418,15 +417,15 @@ metrics! {
          rewrites into data files, or `index` for index updates. Divide the sum by \
          `ottla_storage_appended_bytes_total` to get the write amplification.";
     STORAGE_UNSEALED Gauge "ottla_storage_unsealed_bytes" []
-        "Bytes of newly written data that the broker has not yet sorted by partition on disk. If this backlog keeps \
-         growing, the disk is too slow for the write rate.";
+        "Bytes of new data that are still stored in arrival order, waiting to be rewritten and grouped by partition. \
+         If this backlog keeps growing, the disk is too slow for the write rate.";
     STORAGE_UNSORTED Gauge "ottla_storage_unsorted_bytes" []
-        "Bytes in data files that were not sorted by partition because the disk was too busy. Unsorted data is slower \
-         to read.";
+        "Bytes in data files that the broker did not group by partition because the disk was too busy. This data is \
+         slower to read.";
     STORAGE_IO_WAIT Counter "ottla_storage_io_wait_milliseconds_total" ["class"]
-        "Time that lower-priority disk I/O spent waiting for producer writes. The `class` label is the delayed work: \
-         `consumer` for fetches; `reclaim` for freeing space, compaction and uploads; `optional` for read optimization \
-         and corruption scans.";
+        "Time that lower-priority disk I/O spent waiting for producer writes. The `class` label identifies the work \
+         that was delayed: `consumer` (fetches), `reclaim` (freeing space, compaction and uploads) or `optional` (read \
+         optimization and corruption scans).";
     STORAGE_DEAD Gauge "ottla_storage_dead_bytes" []
         "Bytes of deleted batches that still occupy disk space.";
     STORAGE_FILES Gauge "ottla_storage_files" []
@@ -437,8 +436,8 @@ metrics! {
         "Whether background storage maintenance is running (1) or idle (0). Maintenance optimizes data files for reads \
          and reclaims disk space.";
     STORAGE_FORMAT Gauge "ottla_storage_format" []
-        "Status of the upgrade from storage format 1. The value is 1 while any data directory is being converted, and \
-         2 when all data directories use format 2 or later.";
+        "Progress of the conversion from the old on-disk format (format 1). The value is 1 while any data directory is \
+         being converted, and 2 once no directory needs conversion.";
     BUILD Gauge "ottla_build_info" ["version" "commit"] "Always 1; the labels identify the build.";
     HTTP_REQUESTS Counter "ottla_http_requests_total" ["service" "status"]
         "HTTP responses sent by the schema registry (`registry`) and the REST proxy (`rest`).";

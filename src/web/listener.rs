@@ -129,8 +129,8 @@ impl WebListener {
         let (env, config, logins) = (&services.env, services.config.load_full(), WebLogins::new(services)?);
         match at.is_encrypted {
             Some(true) if logins.tls().is_none() => {
-                return Err("https requires a Kafka listener with TLS enabled, because it reuses that listener's TLS \
-                    settings (see ottla.http.login.listeners)"
+                return Err("https requires a Kafka listener with TLS enabled, because the HTTP server reuses that \
+                    listener's TLS settings (see ottla.http.login.listeners)"
                     .into());
             }
             Some(false) if !logins.allows_plain() => {
@@ -200,8 +200,8 @@ impl WebClient {
         let mut stream: Box<dyn Duplex> = Box::new(WatchedStream { first: Some(first), stream, connection });
         if first == HANDSHAKE {
             let tls = self.listener.logins.tls().ok_or(
-                "the client uses HTTPS, but HTTPS is disabled: HTTPS requires the TLS settings of a Kafka listener, \
-                 and none are available",
+                "the client uses HTTPS, but HTTPS is disabled. To enable it, configure TLS on a Kafka listener (see \
+                 ottla.http.login.listeners)",
             )?;
             let refused = |why: &String| tracing::info!(peer = %self.peer, "HTTP connection closed: {why}");
             (stream, self.channel.certified) = tls.accept_any_client(stream).await.inspect_err(refused)?;

@@ -254,7 +254,9 @@ impl ProblemFinder<'_> {
         disks.filter(|(_, disk)| disk_state(disk).1 > ClusterGrade::Well).map(|(node, disk)| {
             let make_room = "Reduce the retention of large topics, delete records, or expand the disk";
             let (what, advice) = match disk.free_bytes.unwrap_or(0) {
-                _ if disk.is_offline => ("has failed".into(), "Check the node's log, fix the disk, and restart"),
+                _ if disk.is_offline => {
+                    ("has failed".into(), "Check the node's log, fix the disk, and restart the node")
+                }
                 _ if disk.is_full => ("is full and is rejecting writes".into(), make_room),
                 free => (format!("is nearly full: {} free", byte_size(free)), make_room),
             };
@@ -282,8 +284,8 @@ impl ProblemFinder<'_> {
                 NodeStanding::Silent if node.broker.is_some() => ("is not responding".into(), look),
                 _ if node.is_silent_voter => (
                     "is not responding, so the quorum can tolerate one fewer failure".into(),
-                    "Start the node. With a dynamic quorum, you can instead remove it from the voters. Until then, do \
-                     not stop another voter",
+                    "Start the node. With a dynamic quorum, you can instead remove it from the voters. Do not stop \
+                     another voter until you have done one or the other",
                 ),
                 _ => return None,
             };

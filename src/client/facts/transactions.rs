@@ -313,7 +313,8 @@ impl UnendedTransaction {
                     .into()
             }
             (_, None) => format!(
-                "The transaction uses two-phase commit, so it never times out. Only its producer can end it. {restart}"
+                "The transaction uses two-phase commit, so it never times out. It stays open until a producer ends it. \
+                 {restart}"
             ),
             (_, Some(timeout_ms)) => {
                 let left = time_span(timeout_ms.saturating_sub(self.age_ms).max(1000));

@@ -112,7 +112,7 @@ fn setting_rule(row: &SettingRow, rule: &Value) -> Result<PolicyRule, String> {
     let fields = object(rule, &["min", "max", "allowed"])?;
     let is_number = matches!(row.kind, SettingType::Int | SettingType::Short | SettingType::Long | SettingType::Double);
     match fields.get("allowed") {
-        Some(_) if fields.len() > 1 => Err("allowed cannot be combined with min or max".to_owned()),
+        Some(_) if fields.len() > 1 => Err("the field allowed cannot be combined with min or max".to_owned()),
         Some(list) => one_of(row, list).map_err(|why| format!("allowed: {why}")),
         None if is_number => range(row.name, fields, &|text: &str| bound(row, text)),
         None => Err("the setting is not a number, so it needs a list of allowed values".to_owned()),
@@ -156,7 +156,7 @@ fn bound(row: &SettingRow, text: &str) -> Result<String, String> {
     let value = own_value(row, text)?;
     match amount(row.name, &value) {
         Some(number) if number.is_finite() || value == "-1" => Ok(value),
-        _ => Err("expected a finite number, or -1 where that means unlimited".to_owned()),
+        _ => Err("expected a finite number, or -1 if the setting uses -1 for unlimited".to_owned()),
     }
 }
 

@@ -30,7 +30,8 @@ pub(super) fn routes() -> PageRoutes {
 async fn list(visit: Visit) -> PageOutcome {
     let found = visit.client().mirrors().await?;
     let nothing = html! {
-        p { "A mirror copies topics from another Kafka cluster, preserving offsets, until cutover." }
+        p { "A mirror copies topics from another Kafka cluster and preserves their offsets. Copying continues until \
+            cutover, when you switch clients to this cluster." }
         (command("ottla cluster-mirrors --help"))
     };
     let mirrors = Listing::new("Mirrors", &found.mirrors)

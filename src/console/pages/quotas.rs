@@ -158,7 +158,9 @@ fn owner<'a>(name_in: impl Fn(&str) -> &'a str) -> Result<QuotaOwner, PageFailur
         }
     }
     if owner.0.is_empty() || owner.0.len() > 1 && owner.0.contains_key(&QuotaKind::Ip) {
-        return Err(PageFailure::invalid("A quota must apply to a user, a client ID, both, or an IP address"));
+        return Err(PageFailure::invalid(
+            "A quota must apply to a user, a client ID, a user and client ID pair, or an IP address",
+        ));
     }
     Ok(owner)
 }

@@ -40,7 +40,7 @@ pub fn survey_cluster(image: &ClusterImage, listener: &str, default_min_isr: i32
                 let eligible = partition.isr.iter().chain(&partition.elr).map(|broker| broker.0);
                 survey.offline.note(name, eligible, || why_offline(image, partition));
             } else if in_sync < min_isr.min(replicas) && lacking(partition).next().is_some() {
-                let why = || format!("{in_sync} of {replicas} replicas in sync, min.insync.replicas is {min_isr}");
+                let why = || format!("{in_sync} of {replicas} replicas in sync, but min.insync.replicas is {min_isr}");
                 survey.under_min_isr.note(name, lacking(partition), why);
             } else if lacking(partition).next().is_some() {
                 let why = || format!("{in_sync} of {replicas} replicas in sync");

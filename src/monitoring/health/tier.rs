@@ -82,7 +82,7 @@ fn other_owner(image: &ClusterImage, generation: i64) -> String {
         }
         TierStanding::Adopted(_) => {
             "this restored cluster will not write to the bucket until it has checked that the original cluster has \
-             stopped using it"
+             stopped using the bucket"
                 .into()
         }
         _ if image.tier.owner.generation == 0 => format!(

@@ -111,7 +111,8 @@ pub(super) async fn deletion(visit: Visit) -> PageOutcome {
     let role = access.role(named(&visit)?)?;
     let effect = html! {
         "The role has " (counted(role.members.len(), "member"))
-        ". The allow and deny rules below will no longer apply to any member, starting with their next request."
+        ". The allow and deny rules below will no longer apply to its members. The change takes effect on each \
+         member's next request."
     };
     confirmation(&visit, role, "Delete role", effect)
 }

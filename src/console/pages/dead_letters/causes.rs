@@ -105,15 +105,16 @@ fn notes(plan: &RedrivePlan, found: &LetterSurvey) -> Markup {
         @if found.unread > 0 {
             (banner(Tone::Warn, &format!("Timed out while counting dead-letter records, with {} \
                 unread", counted(found.unread, "offset")), html! {
-                p { "Only the oldest records were counted. The remaining records are counted after you redrive these. \
-                    To read the whole topic, use ottla redrive." }
+                p { "Only the oldest records were counted. Redrive them to see the counts for newer records. To read \
+                    the whole topic, use ottla redrive." }
             }))
         }
         @if found.others > 0 { p.muted { "Not shown: " (counted(found.others, "record")) " with other causes." } }
         @if found.is_memory_hidden {
             p.muted {
-                "The counts may include records that were already resent, because you cannot read the consumer group \
-                 that tracks redrive progress. To exclude those records, you need Describe permission on group "
+                "The counts may include records that were already resent, because you cannot see the offsets of the \
+                 consumer group that tracks redrive progress. For accurate counts, you need Describe permission on \
+                 group "
                 (printable(&plan.memory)) "."
             }
         }

@@ -71,7 +71,7 @@ fn target(visit: &Visit) -> Result<ResetTarget, PageFailure> {
     match visit.text("to") {
         // A value beside these would be ignored, and the person may have meant it.
         "earliest" | "latest" if !value.is_empty() => {
-            Err(expected("an empty field when you reset to Earliest or Latest"))
+            Err(expected("no value when you reset to Earliest or Latest. Clear the field"))
         }
         "earliest" => Ok(ResetTarget::Earliest),
         "latest" => Ok(ResetTarget::Latest),

@@ -41,8 +41,8 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
     let copy = RecordDraft::of_copy(&visit).await?;
     // Otherwise a part that was shown as binary data, or the reverse, would count as edited.
     if copy.as_ref().is_some_and(|copy| copy.schema_ids() != visit.text("copy-schemas")) {
-        let why = "The original record's schema has become available or unavailable since you opened this form. Reload \
-            the form";
+        let why = "The availability of the original record's schema has changed since you opened this form. Reload the \
+            form";
         return Err(PageFailure::new(409, why));
     }
     match Box::pin(store(&visit, copy.as_ref().unwrap_or(&RecordDraft::default()))).await {

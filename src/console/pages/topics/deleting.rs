@@ -46,7 +46,7 @@ pub(super) async fn delete_records(visit: Visit) -> PageOutcome {
     let mut failure = PageFailure::from(error);
     if is_violation {
         failure.message =
-            "Records can be deleted only from a topic whose cleanup.policy includes delete, and which no \
+            "Records can be deleted only from a topic whose cleanup.policy includes delete. Also check whether a \
             topic policy protects against deletion"
                 .into();
     } else if failures.len() + 1 < starts.len() {

@@ -78,7 +78,7 @@ fn figures(total: &TopicLoad, is_complete: bool, stored: Option<&TopicTierFacts>
         div.stats {
             (sum("Size", byte_size(total.bytes), "excluding replication"))
             @if let Some(stored) = stored { (tier_parts::of_topic(stored)) }
-            (sum("Offsets", grouped(total.offsets), "end offsets minus start offsets"))
+            (sum("Offsets", grouped(total.offsets), "end offset minus start offset, summed over partitions"))
             (stat("Bytes in", byte_rate(total.bytes_in_per_s), records))
             (stat("Bytes out", byte_rate(total.bytes_out_per_s), "to consumers"))
         }
