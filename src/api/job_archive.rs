@@ -55,7 +55,7 @@ pub async fn keep_job_archive(services: Arc<Services>) {
             tracing::warn!(
                 topic = TOPIC,
                 error = error.message,
-                "cannot access the archive topic for erasure and encryption jobs, retrying"
+                "cannot access the internal topic that stores completed erasure and encryption jobs, retrying"
             );
         }
         if outcome.is_err() || !ArchivedJobs::free_unneeded(&services.partitions) {
@@ -133,8 +133,8 @@ async fn load(services: &Arc<Services>, (topic, after): (TopicId, u32)) -> Resul
     let newest = ottla_metadata::jobs::newest_archived(&image.orders, topic);
     if newest > after && !jobs.iter().any(|job| job.id == newest) {
         let why = format!(
-            "erasure or encryption job {newest} is missing from the job archive topic. Replicas that still have to apply this job cannot serve records until it is \
-             available"
+            "erasure or encryption job {newest} is missing from the internal topic that stores completed jobs. \
+             Replicas that have not applied this job cannot serve records until the job can be read"
         );
         return Err(ApiError::new(ErrorCode::KafkaStorageError, why));
     }

@@ -180,16 +180,16 @@ fn admit(ctx: &Context, state: &StateLimit, kind: &str, more: usize) -> Result<(
 fn rejection(ctx: &Context, kind: &str, (used, limit): (usize, usize)) -> ApiError {
     let (used, limit) = (byte_size(used as u64), byte_size(limit as u64));
     let reason = format!(
-        "This broker has no memory left for new {kind} from {}: {used} of {limit} is in use, and the last 20% is \
-         reserved for principals with low usage. Raise ottla.memory.bytes, delete unused {kind}, or wait for them to \
-         expire.",
+        "This broker has no memory left for new {kind} from {}: {used} of {limit} is in use. The last 20% is reserved \
+         for principals that use little of this memory. Raise ottla.memory.bytes, delete unused {kind}, or wait for \
+         them to expire.",
         ctx.principal
     );
     if ctx.services.env.memory().should_log_rejection(ctx.services.env.wall_ms()) {
         tracing::warn!(
             client_id = &*ctx.request.client_id,
             reason,
-            "new client state rejected: not enough memory to track more producers, groups or similar state"
+            "new client state rejected: not enough memory to track more producers, groups or other client resources"
         );
     }
     ApiError::new(ErrorCode::PolicyViolation, reason)

@@ -141,8 +141,8 @@ impl<T> Drop for AdminChange<T> {
                 drop(place);
             })),
             Err(_) => tracing::warn!(
-                "an administrative change might be missing from the log: the request was interrupted before the \
-                 change completed, and too many other interrupted requests are still pending"
+                "an administrative change might be missing from the log: the request was interrupted, and the broker \
+                 cannot wait for the outcome because it is already tracking too many interrupted requests"
             ),
         }
     }

@@ -105,5 +105,7 @@ fn decrypted(ring: &KeyRing, row: &[u8], stored: &[u8]) -> io::Result<Vec<u8>> {
 }
 
 fn no_ring() -> io::Error {
-    io::Error::other("the metadata is encrypted and requires ottla.encryption.root.key and this node's key ring")
+    io::Error::other(
+        "the metadata is encrypted, so reading it requires ottla.encryption.root.key and this node's key ring",
+    )
 }

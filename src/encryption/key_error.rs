@@ -23,7 +23,9 @@ impl fmt::Display for KeyError {
             KeyError::Retired(id) => {
                 write!(f, "the data is encrypted with key {id:016x}, which was retired (permanently destroyed)")
             }
-            KeyError::Unknown(id) => write!(f, "it is encrypted with key {id:016x}, which is not in the key ring"),
+            KeyError::Unknown(id) => {
+                write!(f, "the data is encrypted with key {id:016x}, which is not in the key ring")
+            }
             KeyError::OtherRoot { needed, given } => write!(
                 f,
                 "decryption requires the root key with fingerprint {needed}, but ottla.encryption.root.key provides {}",

@@ -168,7 +168,7 @@ impl KeyRing {
             if place.read()?.as_ref().is_some_and(is_foreign) {
                 let why = format!(
                     "{place} was modified by another process. Nodes cannot share an encryption key ring file: give \
-                     each node its own"
+                     each node its own file"
                 );
                 return Err(KeyError::Unusable(why));
             }

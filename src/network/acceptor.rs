@@ -131,7 +131,8 @@ impl Acceptor {
     fn reject_proxied(&self, proxy: SocketAddr, why: &dyn Display) {
         self.stats.refused.add(1);
         let reason = format!(
-            "Listener {} expects a PROXY protocol header from {}, which is in ottla.proxy.protocol.networks: {why}",
+            "Listener {} expects a PROXY protocol header from {}, because that address is in \
+             ottla.proxy.protocol.networks: {why}",
             self.bound.name,
             proxy.ip().to_canonical()
         );

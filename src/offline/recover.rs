@@ -112,8 +112,8 @@ impl Rescue {
                  copy from the other controllers."
             ));
             lines.push(
-                "This node keeps its partitions. Topics unknown to the other controllers are not served, but remain on \
-                 disk."
+                "This node keeps its partitions. If a topic is not in the other controllers' metadata, its data \
+                 remains on disk but is not served."
                     .into(),
             );
             lines.push("If another broker leads a partition, records that exist only on this node may be lost.".into());

@@ -157,8 +157,8 @@ pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -
     }
     if job.keys == 0 {
         return Err(format!(
-            "cannot exclude erased records from the restore of {topic}: the record keys of erasure job {id} are \
-             missing from {JOB_ARCHIVE_TOPIC}"
+            "cannot skip erased records while restoring {topic}: the record keys of erasure job {id} are missing from \
+             {JOB_ARCHIVE_TOPIC}"
         ));
     }
     let mut job = job.clone();
@@ -168,8 +168,8 @@ pub fn apply_job(backup: &mut TopicBackup, cluster_id: &str, job: &JobDetails) -
     }
     let hidden = |_| {
         format!(
-            "the restore must skip the records that erasure job {id} removed from {topic}. Only users with Delete \
-             permission on {topic} can see which keys were erased, so run the restore as such a user"
+            "the restore must skip the records that erasure job {id} removed from {topic}. Run the restore as a user \
+             with Delete permission on {topic}, which is required to read the erased keys"
         )
     };
     backup.erase(&ErasureClaim::new(cluster_id, &job).map_err(hidden)?);
@@ -204,8 +204,8 @@ fn newest_with<'a>(directories: &'a [Arc<CopiedDir>], name: &str) -> Result<(&'a
     let found = || images().filter_map(|image| Some((image, &**image.topics.by_name(name)?)));
     match found().max_by_key(|(image, _)| image.index.next_offset) {
         Some((_, topic)) if found().any(|(_, other)| other.id != topic.id) => Err(format!(
-            "topic {name} was deleted and recreated, and the backups contain both versions: specify only backups taken \
-             before the deletion"
+            "topic {name} was deleted and recreated, and the backups contain both the old and the new topic: specify \
+             only backups taken before the deletion"
         )),
         Some(newest) => Ok(newest),
         None if images().next().is_none() => {

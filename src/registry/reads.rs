@@ -231,7 +231,10 @@ pub(crate) fn readable<'a>(
         rights.audit_hidden(Operation::Read, &first.subject);
         WebError::new(
             40301,
-            format!("Access to schema {id} denied: you need Read permission on a topic whose subject uses this schema"),
+            format!(
+                "Access to schema {id} denied: you need Read permission on a topic that has this schema registered \
+                under one of its subjects"
+            ),
         )
     })
 }

@@ -202,8 +202,8 @@ impl SchemaWorker {
     }
 
     fn check_steps(&self) -> Result<(), WebError> {
-        let why = "this request has too many schema versions or records to process. To allow more, raise the \
-            processing limit, ottla.registry.work.steps.max";
+        let why = "this request has too many schema versions or records to process. To allow more, raise \
+            ottla.registry.work.steps.max";
         if self.steps / BUDGETS_MAX > self.steps_max { Err(errors::invalid_schema(why)) } else { Ok(()) }
     }
 }

@@ -144,8 +144,8 @@ impl RestInstances {
             WebError::new(
                 42901,
                 format!(
-                    "Too many consumer instances. {why}. One principal can use up to 80% of the capacity that other \
-                     principals leave free."
+                    "Too many consumer instances. {why}. A single principal can use up to 80% of the capacity not used \
+                     by other principals."
                 ),
             )
         })?;

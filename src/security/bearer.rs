@@ -106,7 +106,9 @@ impl TokenRules {
             None if algorithm == "none" && signature.is_empty() => {}
             None => return Err(invalid("the token is signed, but no signing keys are configured")),
             Some(keys) if keys.have_expired(now_ms) => {
-                return Err(invalid("the JWKS has not been fetched within oauth.jwks.expiry.seconds"));
+                return Err(invalid(
+                    "the cached JWKS has expired: it has not been fetched within oauth.jwks.expiry.seconds",
+                ));
             }
             Some(keys) => {
                 let signed = &token[..token.len() - signature.len() - 1];

@@ -109,15 +109,17 @@ pub(super) fn token_rules(
     let url = url.ok_or_else(|| format!("{KEYS_URL} is required to verify token signatures"))?;
     let audiences = settings.sasl_oauthbearer_expected_audience.clone();
     if audiences.is_empty() && !settings.sasl_oauthbearer_allow_unverified_audience {
-        return Err("no token audience is configured: set sasl.oauthbearer.expected.audience, or \
-             sasl.oauthbearer.allow.unverified.audience=true"
+        return Err("no token audience is configured: set sasl.oauthbearer.expected.audience. To skip the audience \
+             check, set sasl.oauthbearer.allow.unverified.audience=true"
             .into());
     }
     let issuer = filled(&settings.sasl_oauthbearer_expected_issuer).map(str::to_owned);
     if issuer.is_none() && !settings.sasl_oauthbearer_allow_unverified_issuer {
-        return Err("no token issuer is configured: set sasl.oauthbearer.expected.issuer, or \
+        return Err(
+            "no token issuer is configured: set sasl.oauthbearer.expected.issuer. To skip the issuer check, set \
              sasl.oauthbearer.allow.unverified.issuer=true"
-            .into());
+                .into(),
+        );
     }
     let access = web_access(KEYS_URL, url, entry, around)?.retrying(
         settings.sasl_oauthbearer_jwks_endpoint_retry_backoff_ms,

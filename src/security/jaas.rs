@@ -143,7 +143,8 @@ fn expanded(key: &str, value: &Secret, java: &JavaOptions) -> Result<Secret, Jaa
     while let Some((before, (name, behind))) =
         rest.split_once("${").and_then(|(before, behind)| Some((before, behind.split_once('}')?)))
     {
-        let unset = || JaasError(format!("option {key} refers to ${{{name}}}, but KAFKA_OPTS has no -D{name}=…"));
+        let unset =
+            || JaasError(format!("option {key} refers to ${{{name}}}, but KAFKA_OPTS has no -D{name}=VALUE option"));
         let value = if name == "/" { "/" } else { java.value(name).ok_or_else(unset)? };
         expanded.extend([before, value]);
         rest = behind;

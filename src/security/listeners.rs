@@ -163,8 +163,8 @@ impl SecuritySettings {
         for OutgoingSecurity { listener, tls, credentials, .. } in [&self.to_brokers, &self.to_controllers] {
             if let Some(why) = credentials.load().as_deref().and_then(OutgoingLogin::missing) {
                 warnings.push(format!(
-                    "{why}. This node cannot authenticate its inter-broker connections, which it needs to form a \
-                     cluster and to write to share groups' dead-letter topics"
+                    "{why}. This node cannot authenticate its inter-broker connections, so it cannot form a cluster \
+                     with other nodes or write to the dead-letter topics of share groups"
                 ));
             }
             let own = self.listeners.get(listener).and_then(|listener| listener.tls.as_ref());

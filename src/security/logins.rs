@@ -157,7 +157,8 @@ impl<'a> LoginReader<'a> {
         let login = if mechanism_name == GSSAPI {
             // A node that is alone needs no KDC, so an error is fatal only where `Missing` is.
             let entries = self.of_listener(config, listener, GSSAPI);
-            let entries = entries.map_err(|_| told("GSSAPI is the default, but has no JAAS configuration".into()))?;
+            let entries =
+                entries.map_err(|_| told("GSSAPI is the default mechanism, but has no JAAS configuration".into()))?;
             match KerberosModule::find(&entries, self.around).map_err(told)?.client(&settings, true) {
                 Ok(client) => return Ok(OutgoingLogin::Kerberos(Arc::new(client))),
                 Err(why) => Credentials::Missing(why),

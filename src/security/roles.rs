@@ -99,8 +99,8 @@ pub fn check_acl(Acl { pattern, rule }: &Acl) -> Result<(), String> {
                 RoleMembership::new(role, &pattern.name)?;
             }
             Err(format!(
-                "{} is reserved for ACLs that list a role's members. Such an ACL must allow operation All from host * \
-                 on a literal User resource",
+                "{} is reserved for ACLs that list a role's members. Such an ACL must have permission ALLOW, operation \
+                 ALL, host * and a literal User resource",
                 rule.principal
             ))
         }

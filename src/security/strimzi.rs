@@ -109,9 +109,10 @@ impl<'a> StrimziOptions<'a> {
 
     pub fn issuer(&self) -> Result<Option<String>, String> {
         match self.get("valid.issuer.uri") {
-            None if self.switch("check.issuer", true)? => {
-                Err(format!("set {PREFIX}valid.issuer.uri, or {PREFIX}check.issuer=false"))
-            }
+            None if self.switch("check.issuer", true)? => Err(format!(
+                "no token issuer is configured: set {PREFIX}valid.issuer.uri. To skip the issuer check, \
+                    set {PREFIX}check.issuer=false"
+            )),
             issuer => Ok(issuer.map(str::to_owned)),
         }
     }
@@ -233,7 +234,9 @@ impl StrimziRules {
     /// The errors of this and of `user` are for the log.
     pub(super) fn check_type(&self, claims: &Value) -> Result<(), String> {
         if self.checks_type && claims.get("typ").or(claims.get("token_type")).is_none_or(|kind| kind != "Bearer") {
-            return Err(format!("the token's typ claim is not Bearer; see {PREFIX}check.access.token.type"));
+            return Err(format!(
+                "the token's typ claim is not Bearer. To skip this check, set {PREFIX}check.access.token.type=false"
+            ));
         }
         Ok(())
     }
@@ -256,7 +259,7 @@ impl StrimziRules {
                 return Ok(format!("{prefix}{name}"));
             }
         }
-        Err(format!("the token has no user name; see {PREFIX}username.claim"))
+        Err(format!("the token has no user name. Set {PREFIX}username.claim to the claim that contains the user name"))
     }
 }
 

@@ -129,7 +129,8 @@ impl TlsMaterial {
     fn server_demanding(&self, demands_certificate: bool) -> Result<ServerConfig, String> {
         let provider = self.provider()?;
         let identity = self.certified(&provider)?.ok_or(
-            "no keystore is set: set ssl.keystore.location, or ssl.keystore.key and ssl.keystore.certificate.chain",
+            "no keystore is set. Set either ssl.keystore.location, or both ssl.keystore.key and \
+             ssl.keystore.certificate.chain",
         )?;
         let builder = ServerConfig::builder_with_provider(Arc::clone(&provider));
         let builder = builder.with_protocol_versions(&self.versions(&provider)?).map_err(|why| why.to_string())?;

@@ -109,7 +109,9 @@ impl TokenKeys {
         // A provider that has withdrawn all its keys has withdrawn those before, too.
         self.keys.store(Arc::new(keys));
         if count == 0 && self.strimzi.is_some() {
-            Err("the JWKS has no RSA or EC public key with use=sig; see oauth.jwks.ignore.key.use".into())
+            Err("the JWKS has no RSA or EC public key with use=sig. To accept keys without use=sig, set \
+                oauth.jwks.ignore.key.use=true"
+                .into())
         } else if count == 0 {
             Err("the JWKS has no RSA, EC or Ed25519 public key; symmetric keys (oct) are not supported".into())
         } else {

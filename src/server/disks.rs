@@ -259,7 +259,7 @@ fn metadata_home(
 
 /// The advice for an operator whose missing data is lost for good.
 pub(super) const UNCLEAN_START: &str = "If the data is permanently lost, set ottla.unclean.start.enable=true to start \
-                                        without it. No other data will be deleted.";
+                                        without that data. No other data will be deleted.";
 
 /// Writes the identity of a directory that has none, and creates the folders that a crash must not take back.
 fn identify(
@@ -295,10 +295,10 @@ fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc:
         });
         let store = store.map_err(|failure| {
             format!(
-                "cannot read this node's metadata in {}: {failure}. Starting without it would lose topics, settings \
-                 and quorum votes. Nothing was changed. Restore the damaged file, or run `ottla restore` with a \
-                 backup. If the other controllers are healthy and up to date, you can instead \
-                 empty and reformat this directory. {UNCLEAN_START}",
+                "cannot read this node's metadata in {}: {failure}. Starting without the metadata would lose topics, \
+                 settings and quorum votes. Nothing was changed. Restore the damaged file, or run `ottla restore` with \
+                 a backup. If the other controllers are healthy and up to date, you can instead empty and reformat \
+                 this directory. {UNCLEAN_START}",
                 path.display()
             )
         });

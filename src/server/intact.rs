@@ -44,8 +44,9 @@ fn forgotten(stored: &[DirRegistration], image: &ClusterImage) -> Option<String>
     let newest = stored.iter().max_by_key(|dir| dir.epoch)?;
     let epoch = newest.epoch.filter(|&epoch| epoch >= image.index.next_offset)?;
     Some(format!(
-        "the metadata was restored from an old copy and lacks any newer topics. It ends at offset {}, but data \
-         directory {} has already seen metadata offset {epoch}. Restore the latest copy of the metadata.",
+        "the metadata was restored from an old copy, so topics created since that copy are missing. The metadata ends \
+         at offset {}, but data directory {} was already in use at metadata offset {epoch}. Restore the latest copy of \
+         the metadata.",
         image.index.next_offset,
         newest.path.display()
     ))

@@ -7,8 +7,8 @@ use ottla_partitions::Partitions;
 use ottla_storage::dirs::is_unrecovered_copy;
 
 const ADVICE: &str = "To use this node as a single-node cluster, first run `ottla recover --alone`. To recover the \
-                      whole cluster instead, run `ottla recover` on one node, then the same command with `--rejoin` on \
-                      the others";
+                      whole cluster instead, run `ottla recover` on one node, then run `ottla recover --rejoin` on the \
+                      other nodes";
 
 /// True for a restored node that is the only voter, and therefore starts without `ottla recover`.
 pub(super) fn is_single_node_copy(partitions: &Partitions, metadata: &Metadata) -> bool {
@@ -28,8 +28,8 @@ pub(super) fn check(partitions: &Partitions, metadata: &Metadata, quorum: &Quoru
     let has_moved = voters.iter().any(|(node, known)| *node == partitions.node() && *known != quorum.endpoints);
     if has_moved && quorum.voters.len() <= 1 {
         return Err(format!(
-            "log.dirs: {path} was restored from a backup of a controller that belongs to a larger quorum, so this node \
-             cannot start at a different address. {ADVICE}"
+            "log.dirs: {path} was restored from a backup of a controller in a quorum with other voters, so this node \
+             cannot start with an address that differs from the original. {ADVICE}"
         ));
     }
     tracing::warn!(

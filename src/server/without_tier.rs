@@ -17,10 +17,9 @@ pub(super) fn check(config: &Config, image: &ClusterImage) -> Result<(), String>
     };
     Err(format!(
         "ottla.tier.url is not set, but tiered storage holds records of {}{others}. Nothing was changed. Set \
-         ottla.tier.url to its previous value (to turn tiering off, see \
-         docs/operate/tiering.md#disabling-tiered-storage). If the bucket is permanently lost, start with \
+         ottla.tier.url to its previous value. If the bucket is permanently lost, start with \
          ottla.unclean.start.enable=true, then set remote.storage.enable=false,remote.log.delete.on.disable=true on \
-         each tiered topic",
+         each tiered topic. To disable tiered storage safely, see docs/operate/tiering.md#disabling-tiered-storage",
         first.name
     ))
 }

@@ -670,9 +670,7 @@ impl DataDir {
         let number = *next;
         *next = number.checked_add(1).ok_or_else(|| {
             StorageFailure(
-                "cannot create a partition log: this log directory has reached its lifetime limit on the number of \
-                 logs created"
-                    .into(),
+                "cannot create a partition log: this log directory has run out of storage IDs for new logs".into(),
             )
         })?;
         let mut write = format_row(self.version.load(Ordering::Relaxed), *next);

@@ -80,7 +80,8 @@ impl LoginSigner for IamSigner {
                 && !host.parse().is_ok_and(|ip: std::net::IpAddr| ip.is_loopback())
             {
                 return Err(format!(
-                    "{host} is not an MSK broker: use sasl.mechanism=AWS_MSK_IAM, or configure access keys explicitly"
+                    "{host} is not an MSK broker, so a token based on this node's AWS credentials is not sent to it. \
+                     Use sasl.mechanism=AWS_MSK_IAM, or configure access keys explicitly"
                 ));
             }
             let region = self.regions[0].as_deref().or(region_of(host)).or(self.regions[1].as_deref());

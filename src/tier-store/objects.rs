@@ -134,7 +134,9 @@ fn explained(error: &Error) -> BucketError {
         () if has(&["RequestTimeTooSkewed"]) => "; synchronize this machine's clock",
         () if has(&["AuthorizationHeaderMalformed", "redirect"]) => "; check ottla.tier.region",
         () if has(&["certificate"]) => "; check ottla.tier.ca.file",
-        () if has(&["401 ", "403 ", "ExpiredToken"]) => "; check ottla.tier.credentials and their permissions",
+        () if has(&["401 ", "403 ", "ExpiredToken"]) => {
+            "; check ottla.tier.credentials and the permissions granted to those credentials"
+        }
         () => "",
     };
     let why = format!("{}{advice}", said.trim_end_matches([' ', ':', '.']));

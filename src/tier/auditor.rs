@@ -23,9 +23,9 @@ const QUICK_LISTING: Duration = Duration::from_secs(5);
 /// The most unknown packs that are remembered, and that an error names.
 const UNKNOWN_MAX: usize = 1_000_000;
 const NAMES_MAX: usize = 20;
-const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket. The affected offsets were \
-    written to the broker log during the last recovery or `ottla tier rebuild`. Restore the objects and run `ottla \
-    tier rebuild`, or delete the affected records";
+const MISSING_OFFSETS: &str = "the objects for some offsets are missing from the bucket. To find the affected offsets, \
+    check the broker log from the last recovery or `ottla tier rebuild`. Restore the objects and run `ottla tier \
+    rebuild`, or delete the affected records";
 
 /// What the last listing found.
 struct BucketListing {
@@ -140,7 +140,7 @@ impl BucketListing {
                 return TierError::Unreadable(MISSING_OFFSETS.into());
             }
             TierError::Unreadable(format!(
-                "the bucket is missing {} (for example, packs/*{example:016x}) whose records have not expired. Restore \
+                "the bucket is missing {} whose records have not expired (for example, packs/*{example:016x}). Restore \
                  the objects and check the bucket's lifecycle rules. If you cannot restore them, run `ottla tier \
                  rebuild` or delete the affected records",
                 counted(missing.len(), "data object")
@@ -173,8 +173,9 @@ impl BucketListing {
             return Ok(());
         }
         Err(TierError::Unavailable(format!(
-            "job {job} is blocked by objects that this cluster does not track, possibly left over from a restore. \
-             These objects may contain the topic's records. Delete the following objects from the bucket: {}",
+            "erasure or encryption job {job} is blocked by objects that this cluster does not track, possibly left \
+             over from a restore. These objects may contain the topic's records. Delete the following objects from the \
+             bucket: {}",
             holding.join(", ")
         )))
     }

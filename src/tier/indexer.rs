@@ -65,7 +65,7 @@ impl Indexer {
         if runs > UNINDEXED_RUNS_MAX && !has_indexes(&image) {
             return Err(TierError::Unavailable(format!(
                 "the cluster metadata tracks too many tiered offset ranges ({runs}). Run `ottla upgrade finalize` to \
-                 enable the feature that indexes these ranges in the bucket instead"
+                 enable the feature that stores the index of these ranges in the bucket instead of in the metadata"
             )));
         }
         if runs <= kept + kept / EXCESS_SHARE

@@ -205,7 +205,7 @@ impl PlaceCheck {
         if let Some(other) = claim.other {
             return Err(TierError::Unavailable(format!(
                 "tiered storage is read-only because another cluster has taken ownership of the bucket (ownership \
-                 generation {other})"
+                 record {other})"
             )));
         }
         if self.checked != Some(claim.token) && has_claim(parts, &claim).await? && !is_past_state(parts, false).await? {
@@ -268,8 +268,8 @@ async fn has_claim(parts: &TierParts, claim: &TierOwner) -> Result<bool, TierErr
         return Ok(false);
     }
     Err(TierError::Unavailable(format!(
-        "this node may be using the wrong bucket: {} does not contain the object owner/{:010} that this cluster wrote. \
-         ottla.tier.url must point to the same location on every node",
+        "this node may be using the wrong bucket: {} does not contain this cluster's ownership record (object \
+         owner/{:010}). ottla.tier.url must point to the same location on every node",
         parts.tier.bucket(),
         claim.generation
     )))
@@ -296,8 +296,8 @@ fn lost(parts: &TierParts, claimed: i64, found: i64) -> String {
     let place = parts.tier.bucket();
     let cause = match (found < claimed, claimed) {
         (true, _) => format!(
-            "{place} does not contain the object owner/{claimed:010} that this cluster wrote. The location may be \
-             wrong, so check ottla.tier.url. To use this location from now on"
+            "{place} does not contain this cluster's ownership record (object owner/{claimed:010}). The location may \
+             be wrong, so check ottla.tier.url. If the location is correct"
         ),
         (false, 0) => format!(
             "{place} contains data from an earlier cluster with the same ID. To recover that data, stop this cluster \

@@ -99,8 +99,8 @@ impl Reclaimer {
         let age_ms = parts.env.wall_ms() - in_indexes.chain(in_image).chain(self.indexer.paused_since_ms).min()?;
         (age_ms > parts.reclaim_delay().max(OVERDUE_MIN).as_millis() as i64).then(|| {
             TierError::Unavailable(format!(
-                "deleted records have remained in the bucket for {}, which exceeds ottla.reclaim.delay.max.ms. Their \
-                 removal is still in progress",
+                "deleted records have remained in the bucket for {}, which exceeds ottla.reclaim.delay.max.ms. Removal \
+                 of these records is still in progress",
                 time_span(age_ms)
             ))
         })

@@ -77,8 +77,8 @@ fn topic_of(services: &Services, action: JobAction, name: &str) -> Result<Option
     }
     if matches!(action, JobAction::Erase | JobAction::EraseAndRetire) && name == JOB_ARCHIVE_TOPIC {
         return Err(invalid(format!(
-            "cannot erase records from {name}: it is the internal topic that stores completed jobs, and restores \
-             depend on it"
+            "cannot erase records from {name}: it is the internal topic that stores completed erasure and encryption \
+             jobs, which are needed to restore a backup"
         )));
     }
     if action != JobAction::Erase && !is_encrypted(services, &image, name) {

@@ -19,7 +19,7 @@ pub(super) async fn command(ctx: &Context, command: MirrorCommand) -> Result<Vec
         MirrorAction::Delete => "deleted".to_owned(),
         MirrorAction::DropDiverged(topics) => {
             format!(
-                "accepted a command to truncate {} topics to the point where they diverged from the source",
+                "was instructed to truncate {} topics to the offsets where they diverged from the source",
                 topics.len()
             )
         }

@@ -90,7 +90,8 @@ fn rebuild_obstacle(runs: u64, memory_bytes: u64) -> Option<String> {
     }
     (needed > memory_bytes).then(|| {
         format!(
-            "{listed}, which needs more memory. Raise ottla.memory.bytes to {} on every broker, then retry the rebuild",
+            "{listed}, which requires more memory than is configured. Raise ottla.memory.bytes to {} on every broker, \
+             then retry the rebuild",
             byte_size(needed)
         )
     })

@@ -63,8 +63,10 @@ impl DeniedClient<'_> {
         let (key, refusals) = (self.key(ResourceType::Cluster, CLUSTER_NAME), &self.services.refusals);
         refusals.note(key, self.limit, || {
             let principal = &self.requester.principal;
-            let reason =
-                format!("No ACL grants {principal} Write permission on any topic, so it cannot get a producer ID");
+            let reason = format!(
+                "No ACL grants {principal} Write permission on any topic, so this principal cannot get a \
+                    producer ID"
+            );
             let Some(topic) = refusals.denied_topic(&key) else { return reason.into() };
             let remedy = self.advise(WRITE, &topic, |denial| denial.remedy("To allow producing", Operation::Write));
             let denied = Some((self.requester.clone(), WRITE, topic));

@@ -101,7 +101,7 @@ impl Services {
             Some(user) if is_mismatch => format!("Authentication failed for user {user}: wrong password"),
             None if is_mismatch => {
                 "Authentication failed: the user or token does not exist, the user has no credentials for this SASL \
-                 mechanism, or the token's HMAC is wrong"
+                 mechanism, or the delegation token's HMAC is wrong"
                     .into()
             }
             Some(user) => format!("Authentication failed for user {user}: {why}"),

@@ -32,8 +32,8 @@ impl Context {
 
     /// Records a `POLICY_VIOLATION` in a response that may have been forwarded, and of which only the code is known.
     pub(crate) fn note_policy_error(&self) {
-        const REASON: &str = "The request violates a topic policy, or another restriction on changing topics. The \
-                              error message that the client received has the details";
+        const REASON: &str = "The request violates a topic policy or another restriction on topic changes. For \
+                              details, see the error message returned to the client";
         if CHECKED_BY_CONTROLLER.contains(&self.request.api_key) && active_policies(&self.services.metadata).is_some() {
             self.note_refusal(None, ErrorCode::PolicyViolation.name(), || grounds(REASON));
         }

@@ -105,13 +105,13 @@ impl RebalanceTrigger {
                  librdkafka, also check its log for a max.poll.interval.ms error."
             }
             RebalanceCause::SessionExpired if self.is_static() => {
-                "The consumer may have shut down or exceeded max.poll.interval.ms; a static member does not notify the \
-                 broker in either case. To avoid rebalances on restart, set a session timeout longer than the restart \
-                 time."
+                "The consumer may have shut down or exceeded max.poll.interval.ms. A static member does not notify the \
+                 broker in either case. To avoid rebalances on restart, set the session timeout to longer than a \
+                 restart takes."
             }
             RebalanceCause::SessionExpired => {
                 "The consumer was probably killed, frozen or disconnected from the broker. Call close() on shutdown so \
-                 that its partitions are reassigned without waiting for the timeout."
+                 that the consumer's partitions are reassigned without waiting for the timeout."
             }
             RebalanceCause::SlowToRejoin | RebalanceCause::SlowToSync | RebalanceCause::SlowToRevoke => {
                 "A consumer can take part in a rebalance only while it calls poll(), and must finish rebalancing \

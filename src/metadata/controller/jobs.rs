@@ -125,7 +125,7 @@ fn give(round: &mut Round, job: NewJob, given_ms: WallMillis) -> Result<u32, Api
     if !fits {
         return Err(ApiError::new(
             ErrorCode::LeaderNotAvailable,
-            "the topic's partition leaders changed during the request",
+            "the topic's partition leaders changed during the request; try again",
         ));
     }
     let (id, brokers) = (next_id(image), image.brokers.iter().map(|broker| broker.id).collect());

@@ -148,9 +148,11 @@ fn new_epochs(image: &ClusterImage) -> Vec<MetadataRecord> {
 
 fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, String> {
     if TierStanding::of(image) == TierStanding::Owner {
-        return Err("cannot import tiered storage metadata: this cluster is already the bucket's owner, so there is \
-            nothing to take over"
-            .into());
+        return Err(
+            "cannot import tiered storage metadata: an import is only possible while taking over a bucket, and \
+            this cluster is already the bucket's owner"
+                .into(),
+        );
     }
     let records = FieldReader::new(bytes).list(RECORD_BYTES_MIN, ClusterRecord::decode).map_err(|it| it.to_string())?;
     let is_allowed = |record: &ClusterRecord| match record.base() {

@@ -116,16 +116,16 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
             if !Failback::was_abandoned(image, topic) && own.stops.first().is_some_and(|stop| stop.epoch >= epoch) =>
         {
             return Err(invalid(format!(
-                "cannot fail back topic {name}: this cluster was the target of the last cutover, so it has the newer \
-                 records. Run the failback on the other cluster"
+                "cannot fail back topic {name}: the last cutover moved the topic to this cluster, so this cluster has \
+                 the newer records. Run the failback on the other cluster"
             )));
         }
         _ if topic.partitions.len() != taken.stops.len() => {
             let (here, there) = (topic.partitions.len(), taken.stops.len());
             return Err(invalid(format!(
                 "{name} has {here} partitions on this cluster, but had {there} on the source at cutover. To skip the \
-                 topic, use --exclude. To copy it from scratch, back it up, delete it on this cluster, and then \
-                 mirror it with --start"
+                 topic, use --exclude. To copy it from scratch instead, back up and delete this cluster's copy, then \
+                 run --start"
             )));
         }
         _ => {}

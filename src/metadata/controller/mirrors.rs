@@ -259,8 +259,8 @@ impl MirrorRound<'_> {
         if let [(first, _), others @ ..] = &self.closed(None)[..] {
             let more = if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
             return Err(invalid(format!(
-                "the mirror is still copying {first}{more}. First cut over with --stop. If the source is permanently \
-                 lost, use --stop --force, which skips the records that have not been copied"
+                "the mirror is still copying {first}{more}. Stop mirroring with --stop first. If the source is \
+                 permanently lost, use --stop --force, which skips the records that have not been copied"
             )));
         }
         let image = self.round.image();
@@ -374,8 +374,8 @@ impl MirrorRound<'_> {
         };
         if stopping.len() != ends.len() || !stopping.iter().all(fits) {
             return Err(invalid(
-                "cannot complete the cutover: while it was in progress, a mirrored topic failed, gained partitions, \
-                 or was added or removed",
+                "cannot complete the cutover: the mirrored topics changed while it was in progress (a topic failed, \
+                 gained partitions, or was added or removed)",
             ));
         }
         let most = if sabotage::on(sabotage::StoppedOneByOne) { 1 } else { usize::MAX };

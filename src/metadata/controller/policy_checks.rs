@@ -92,9 +92,11 @@ fn check_cluster_settings(round: &Round, current: &SettingMap, next: &SettingMap
     let remedy = if is_new_factor {
         "Choose a lower replication factor, or change the policy."
     } else {
-        "Wait for the run to complete, or cancel it."
+        "Wait for the run to complete, or cancel it with `ottla balance --cancel`."
     };
-    Err(policy_violation(&format!("The balancing run would violate {violation}. {remedy}")))
+    Err(policy_violation(&format!(
+        "The replication factor requested with `ottla balance` would violate {violation}. {remedy}"
+    )))
 }
 
 fn outline(round: &Round, topic: &Topic) -> TopicOutline {

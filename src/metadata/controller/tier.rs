@@ -180,7 +180,7 @@ fn decide(round: &mut Round, rule: impl FnOnce(&ClusterImage) -> Option<Vec<Tier
 
 fn begin(image: &ClusterImage, pack: PackId, job: u32, keys: Vec<(u64, TierKey)>) -> Result<Vec<TierRecord>, ApiError> {
     if let Some(other) = image.tier.owner.other {
-        return Err(refused(format!("cannot upload: another cluster owns the bucket (ownership generation {other})")));
+        return Err(refused(format!("cannot upload: another cluster owns the bucket (ownership record {other})")));
     }
     if image.tier.pack(pack).is_some() {
         return Err(refused(format!("data object {pack} already exists")));
@@ -189,8 +189,8 @@ fn begin(image: &ClusterImage, pack: PackId, job: u32, keys: Vec<(u64, TierKey)>
     let is_missed = |state: &JobState| state.tier.is_some() || state.order.kind == JobKind::RotateRoot;
     if job > image.orders.latest() || image.orders.after(job).any(is_missed) {
         return Err(refused(
-            "cannot upload to tiered storage: the data was prepared before the latest erasure or key \
-             rotation job started",
+            "cannot upload to tiered storage: an erasure or key rotation job started after the data was prepared for \
+             upload",
         ));
     }
     let new = keys.into_iter().filter(|(id, _)| image.tier.key(*id).is_none());

@@ -57,8 +57,8 @@ pub(super) fn check_turning_off(
          before you disable remote storage, set `ottla.tier.fetch.back=true`."
     } else if has_runs() {
         "The topic still has records in tiered storage. To copy them back to the brokers, configure the topic with \
-         `remote.storage.enable=true,ottla.tier.fetch.back=true`. Try again when `ottla status` shows that none \
-         remain."
+         `remote.storage.enable=true,ottla.tier.fetch.back=true`. Try again when `ottla status` shows no tiered data \
+         for the topic."
     } else {
         return Ok(());
     };
@@ -89,7 +89,7 @@ pub(super) fn check_default_policy(
     settings.extend(policy.map(|policy| (POLICY.to_owned(), policy.clone())));
     rules.check(ResourceKind::Topic, topic, &settings).map_err(|why| {
         let advice = format!(
-            "Tiered topic {topic} inherits {DEFAULT_POLICY}, so this change would apply to it. Set \
+            "Tiered topic {topic} inherits {DEFAULT_POLICY}, so this change would also apply to that topic. Set \
              {POLICY}=delete on the topic first."
         );
         ApiError::new(why.code, format!("{} {advice}", why.message))

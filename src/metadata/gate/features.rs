@@ -40,7 +40,8 @@ pub const TIERING: GatedFeature = GatedFeature {
     has_records: |image| image.tier.is_used(),
     ..row("tiered storage", LEVEL_0_1)
 };
-pub const TIER_INDEXES: GatedFeature = row("tiered storage indexing or job archiving", LEVEL_TIER_INDEXES);
+pub const TIER_INDEXES: GatedFeature =
+    row("tiered storage indexing or archiving of erasure and encryption jobs", LEVEL_TIER_INDEXES);
 pub const ENCRYPTION: GatedFeature =
     GatedFeature { topic_keys: &[ENCRYPT], broker_keys: &[ENCRYPT], ..row("topic encryption", LEVEL_0_1) };
 pub const MIRRORING: GatedFeature =

@@ -80,7 +80,7 @@ pub fn check_finalizable(level: i16) -> Result<(), String> {
         return Ok(());
     }
     Err(format!(
-        "The lowest level of this feature that can be finalized is {LEVEL_0_2}, and the highest is {LATEST_LEVEL}."
+        "The lowest level at which this feature can be finalized is {LEVEL_0_2}, and the highest is {LATEST_LEVEL}."
     ))
 }
 

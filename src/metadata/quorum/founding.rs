@@ -85,9 +85,9 @@ impl RaftNode {
         directory: KafkaUuid,
     ) {
         let advice = format!(
-            "accept the empty directory as its replacement with ottla.confirmed.directory.id. In a container, set \
-             KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory}. Without a volume, the directory ID changes in every new \
-             container, so use the value \"any\""
+            "set ottla.confirmed.directory.id to accept the empty directory as a replacement. In a container, set \
+             KAFKA_OTTLA_CONFIRMED_DIRECTORY_ID={directory}. If the container has no persistent volume, use the value \
+             \"any\", because each new container gets a new directory ID"
         );
         let is_unknown = async || self.is_unknown_to(others, &advice, Some(self.env.now() + ABSENT_TIMEOUT)).await;
         match self.await_founding(&Vec::from_iter(others.values().cloned())).await {
@@ -262,9 +262,9 @@ impl RaftNode {
                 match self.sender.call(&peer, Some(other), &PeerRequest::KnowsSender, ASK_TIMEOUT).await {
                     Ok(PeerResponse::KnowsSender(true)) => {
                         self.stop_with_error(format!(
-                            "this node's metadata directory is empty, but it is not a new controller (node {node} has \
-                             heard of this controller before). Without a record of its past votes, it could vote twice \
-                             in one election. If the old directory is lost, {advice}"
+                            "this node's metadata directory is empty, but the node is not a new controller (node \
+                             {node} has heard of this controller before). Without a record of its past votes, this \
+                             node could vote twice in one election. If the old directory is lost, {advice}"
                         ));
                         return false;
                     }

@@ -186,8 +186,9 @@ impl HistoryGuard {
         if lost.insert(node) && lost.len() * 2 >= voters {
             let why = format!(
                 "cannot form a quorum: controllers {lost:?} have a different metadata history (their logs have \
-                 diverged from this node's). To keep this node's metadata, pick one controller that has it, stop the \
-                 others, and run `ottla recover` there. To discard this node's metadata, {REJOIN}"
+                 diverged from this node's). To keep this node's metadata, choose one controller that has the same \
+                 metadata, stop all other controllers, and run `ottla recover` on the chosen one. To discard this \
+                 node's metadata, {REJOIN}"
             );
             let (env, lost, end_reason) = (self.env.clone(), self.lost_voters.clone(), self.end_reason.clone());
             self.env.spawn(async move {
@@ -212,8 +213,8 @@ impl HistoryGuard {
 fn explain(exclusion: Exclusion, node: i32) -> String {
     match exclusion {
         Exclusion::Superseded => format!(
-            "controller {node} has a different metadata history: it belongs to a new quorum created by `ottla \
-             recover`, and this node still has the old metadata log. To join the new quorum, {REJOIN}"
+            "controller {node} has a different metadata history: that controller belongs to a new quorum created by \
+             `ottla recover`, and this node still has the old metadata log. To join the new quorum, {REJOIN}"
         ),
         Exclusion::FoundedInError => format!(
             "controller {node} has a different metadata history: this node and others bootstrapped a new, empty \

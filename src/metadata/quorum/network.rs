@@ -133,8 +133,8 @@ impl Sender {
         let is_empty = request.last_log_id.is_none_or(|last| last.index == 0);
         if is_empty && (self.is_founded() || *self.founding.lock() == Founding::TooFew) {
             return Err(format!(
-                "{} will not vote for a candidate with an empty log: electing it could overwrite existing cluster \
-                 metadata",
+                "{} will not vote for a candidate with an empty log: electing such a candidate could overwrite \
+                 existing cluster metadata",
                 self.me
             ));
         }

@@ -40,7 +40,7 @@ impl VoterUpdater {
             let Some((id, change)) = self.next_change() else { continue };
             match self.request_change(id, &change).await {
                 Ok(()) => {
-                    tracing::info!(voter = %id, ?change, "updated the quorum's voter set for this node");
+                    tracing::info!(voter = %id, ?change, "updated this node's entry in the quorum's voter set");
                     self.auto_join &= !matches!(change, VoterChange::Add(_));
                 }
                 Err(why) => tracing::debug!(voter = %id, ?change, why, "quorum voter update failed, retrying"),

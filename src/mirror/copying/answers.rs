@@ -185,8 +185,8 @@ impl<'a> AnswerRound<'a> {
             let wanted = Some(first.leader_epoch).filter(|epoch| *epoch < at.epoch.saturating_add(EPOCH_JUMP_MAX));
             self.raises.extend(wanted.map(|epoch| (*item, epoch + MIRROR_EPOCH_LEAD)));
             return Err(
-                "copying is paused while the mirror automatically bumps this partition's leader epoch above the \
-                 source's"
+                "copying is paused until this partition's leader epoch is higher than the epoch at the source. The \
+                 mirror raises the epoch automatically"
                     .into(),
             );
         }
@@ -258,7 +258,7 @@ impl<'a> AnswerRound<'a> {
         }
         let why = format!(
             "The source deleted offsets {from} to {} before they were copied. Use --recover to resume from offset \
-             {start}, which deletes this cluster's records before that offset.",
+             {start}. Doing so deletes this cluster's records before that offset.",
             start - 1
         );
         self.fail(asked, MirrorCure::AcceptLoss, why);

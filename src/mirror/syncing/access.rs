@@ -149,7 +149,8 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     wanted.retain(|acl| {
         let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
         let fate = if is_older {
-            "copied, because it existed before the mirror was created and so cannot be a temporary ACL for the cutover"
+            "copied, because it existed before the mirror was created. Only newer ACLs of this kind are treated as \
+             temporary blocks on producers during the cutover"
         } else {
             "not copied, because the mirror assumes that you added this ACL to stop producers for the cutover"
         };
@@ -178,8 +179,8 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         .cloned()
         .partition(|acl| was_revoked.contains(&format!("{REVOKED}{acl}")));
     for acl in &revoked {
-        let why = format!("the source's {acl} is not copied back: it was deleted here before the failover");
-        notices.fail(None, format!("{why}. Delete it at the source, or recreate it here if it is still needed"));
+        let why = format!("the source's {acl} is not copied back: this ACL was deleted here before the failover");
+        notices.fail(None, format!("{why}. Delete the ACL at the source, or recreate it here if you need it"));
     }
     let gone = has.difference(&wanted).filter(|acl| made.contains(&acl.to_string())).filter(follows);
     let gone: Vec<AclFilter> = gone.map(AclFilter::exactly).collect();

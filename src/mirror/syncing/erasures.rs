@@ -40,8 +40,8 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     let sees_all = copies.all(|(topic, _)| view.topics.contains_key(&*topic.name));
     let mut notices = Notices::of(Area::Erasures);
     for note in made(link, UNSHARED) {
-        let why = "the source missed an erasure: the job ran only in this cluster, so the records are still readable \
-             at the source. Run the same erasure there";
+        let why = "the source missed an erasure: the erasure job ran only in this cluster, so the erased records are \
+             still readable at the source. Run the same erasure on the source cluster";
         notices.leave_out(note.strip_prefix(UNSHARED), why);
     }
     let repeated = repeat(link, local, (last.map_or(0, |(id, _)| id), Vec::new()), sees_all).await;
@@ -111,10 +111,10 @@ fn reaches_new_records(job: &JobDetails, epochs: &BTreeMap<PartitionName, Diverg
 
 fn overlap(JobDetails { id, topic, .. }: &JobDetails, effect: &str) -> String {
     format!(
-        "cannot fail back {topic}: the leader epochs of the two clusters overlap but cover different records, and \
-         erasure jobs select records by leader epoch. Erasure job {id} {effect}. Run the erasure on both clusters, \
-         then run --stop --force --topics {topic}. Save any records you need with `ottla consume`. Then delete the \
-         topic in this cluster and run --start"
+        "cannot fail back {topic}: the leader epochs of the two clusters overlap but cover different records. Erasure \
+         job {id} {effect}, because erasure jobs select records by leader epoch. To copy the topic from scratch \
+         instead: (1) run the erasure on both clusters; (2) run --stop --force --topics {topic}; (3) save any records \
+         you need with `ottla consume`; (4) delete the topic in this cluster; (5) run --start"
     )
 }
 
@@ -173,8 +173,8 @@ fn local_job(link: &MirrorLink, job: &JobDetails, id_of: fn(&MirroredTopic) -> u
     let (salt, hashes) = from_hex(&job.salt).zip(hashes.filter(|it| !it.is_empty())).ok_or_else(|| {
         format!(
             "cannot apply the source's erasure job {} to this cluster. The source withholds the keys to erase unless \
-             the mirror's principal has the ClusterAction permission there. To skip the erasure instead, use --alter \
-             to add the topic to erasures.exclude",
+             the mirror's principal has the ClusterAction permission on the source cluster. To skip the erasure \
+             instead, use --alter to add the topic to erasures.exclude",
             job.id
         )
     })?;

@@ -69,8 +69,8 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
     for name in names(Saving) {
         notices.fail(
             Some(&name),
-            "copying is paused because failback will delete the records that exist only in this cluster. Save them \
-             first with `ottla cluster-mirrors --failback --save FILE`",
+            "copying is paused because failback will delete the records that exist only in this cluster. Save those \
+             records first with `ottla cluster-mirrors --failback --save FILE`",
         );
     }
     let _ = notices.publish(link);

@@ -160,8 +160,8 @@ impl MirrorSyncer<'_> {
         let access = match failback::awaits_access(link) {
             true => Err(Area::Failback.error(
                 None,
-                "ACLs and users are not copied yet. Failback must first save the records that exist only in this \
-                 cluster (--failback --save FILE)",
+                "ACLs and users are not copied yet. First save the records that exist only in this cluster with \
+                 --failback --save FILE",
             )),
             false => access::copy(link, local).await.and(self.users.copy(link, round == GroupRound::Last).await),
         };

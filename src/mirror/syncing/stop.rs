@@ -55,7 +55,7 @@ impl DrainedStop {
                 }
                 (_, Some(copied)) if copied == end => {}
                 (_, Some(copied)) => {
-                    return waits(name, format!("ends at offset {copied} here but {end} at the source"));
+                    return waits(name, format!("ends at offset {copied} here but at offset {end} at the source"));
                 }
                 (_, None) => return waits(name, "has no leader in this cluster".into()),
             }

@@ -66,8 +66,8 @@ impl TopicAdopter {
             notices.fail(
                 Some(name),
                 format!(
-                    "cannot mirror the topic because the mirror's principal is not authorized to describe it. \
-                     Grant Describe, or {EXCLUDE}"
+                    "cannot mirror the topic because the mirror's principal is not authorized to describe it. Grant \
+                     Describe permission on the topic, or {EXCLUDE}"
                 ),
             );
         }
@@ -220,7 +220,9 @@ fn new_topics<'a>(
                     .into()
             }
             (_, Some(_), _) => {
-                "not copied because a topic with this name already exists in this cluster: delete or exclude it".into()
+                "not copied because a topic with this name already exists in this cluster: delete the existing topic, \
+                 or exclude it from the mirror"
+                    .into()
             }
             (_, None, Some(_)) => {
                 format!(

@@ -44,7 +44,7 @@ impl UserCopier {
                     notices.leave_out(
                         None,
                         "SCRAM credentials are not copied. To copy them, the source must have an authorizer, and the \
-                         mirror's principal must have the ClusterAction permission there",
+                         mirror's principal must have the ClusterAction permission on the source cluster",
                     );
                 }
                 Ok(())

@@ -49,9 +49,9 @@ pub(super) async fn check_packs(env: &Env, packs: &Packs, image: &ClusterImage) 
     if !needed.missing.is_empty() {
         return Err(format!(
             "the bucket is missing {} with records of {}. Put the objects back, unless an erasure job deleted them. \
-             You can restore a tiered topic without these objects, but the topic's consumers will stall at the first \
-             missing offset until you delete all records up to the end of the missing range. Alternatively, use \
-             --skip-topic to recreate a topic with no records",
+             Otherwise, use --skip-topic to recreate an affected topic with no records. A tiered topic can also be \
+             restored with the gap, but its consumers will stall there until you delete all records up to the end of \
+             the gap",
             counted(needed.missing.len(), "data object"),
             Vec::from_iter(needed.topics).join(", ")
         ));

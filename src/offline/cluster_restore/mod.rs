@@ -89,8 +89,8 @@ impl<'a> ClusterRestore<'a> {
             Some(open) if point.is_some() && points::chosen(&packs, point).await.is_ok_and(|it| it != open.point) => {
                 let (begun, new) = (open.plan.owner.generation, format!("--generation {next}"));
                 return Err(format!(
-                    "the restore point that you specified differs from the one used by unfinished restore number \
-                     {begun}. Use {new} to start a new restore"
+                    "the restore point that you specified differs from the one that the unfinished restore (ID \
+                     {begun}) uses. Use {new} to start a new restore"
                 ));
             }
             Some(open) => (open.point, Some(open.plan)),
@@ -163,7 +163,8 @@ impl<'a> ClusterRestore<'a> {
         }
         if node != voter && config.has_role("controller") && config.voters().is_empty() {
             steps.push(
-                "This node becomes a voter when you run `kafka-metadata-quorum add-controller`, or through auto-join."
+                "This node becomes a voter when you run `kafka-metadata-quorum add-controller`, or automatically if \
+                 controller.quorum.auto.join.enable=true."
                     .into(),
             );
         }
@@ -231,7 +232,7 @@ fn joined(
     let Some(open) = open.filter(|_| choices.generation != Some(next)) else {
         return match choices.generation.filter(|asked| *asked != next) {
             Some(asked) => Err(format!(
-                "--generation {asked}: no restore with this number is in progress. To start a new restore, use \
+                "--generation {asked}: no restore with this ID is in progress. To start a new restore, use \
                  --generation {next}"
             )),
             None => Ok(None),
@@ -253,9 +254,9 @@ fn joined(
     }
     doubt.map_or(Ok(Some(open)), |why| {
         Err(format!(
-            "the bucket has an unfinished restore (number {generation}), but {why}. Nothing was changed. To continue \
-             that restore on this node, use --generation {generation}. To start a new restore, use --generation {next} \
-             on all nodes"
+            "the bucket has an unfinished restore (ID {generation}), but {why}. Nothing was changed. To continue that \
+             restore on this node, use --generation {generation}. To start a new restore, use --generation {next} on \
+             all nodes"
         ))
     })
 }
@@ -284,8 +285,8 @@ fn new_plan(
     let named = config.voters().into_iter().chain(config.initial_controllers()).map(|(id, ..)| BrokerId(id));
     let controllers: Vec<BrokerId> = config.has_role("controller").then_some(node).into_iter().chain(named).collect();
     let voter = *controllers.first().ok_or(
-        "cannot determine a controller's node ID from this node's configuration. Restore a controller first, so that \
-         this node can read the ID from the bucket",
+        "this node's configuration does not specify the node ID of any controller. Restore a controller first, so that \
+         this node can read the controller's ID from the bucket",
     )?;
     let nodes = brokers.iter().copied().chain(controllers).collect();
     if let Some(name) = choices.skipped.iter().find(|name| image.topics.by_name(name).is_none()) {

@@ -101,8 +101,8 @@ impl RestorePlan {
         if newest == generation && holder != token {
             let next = generation.saturating_add(1);
             return Err(format!(
-                "a running cluster has taken ownership of the bucket during restore number {generation}. Stop that \
-                 cluster, then start a new restore with --generation {next}"
+                "a running cluster has taken ownership of the bucket while this restore (ID {generation}) was in \
+                 progress. Stop that cluster, then start a new restore with --generation {next}"
             ));
         }
         Ok(())

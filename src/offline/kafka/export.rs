@@ -302,8 +302,8 @@ impl SourceLog<'_> {
     fn damaged(&self, what: &str) -> String {
         let path = self.dir.lock.path.display();
         format!(
-            "{path} is corrupt: {what}. Run `ottla verify` for details. If other brokers have replicas of its \
-             partitions, run the export without this directory"
+            "{path} is corrupt: {what}. Run `ottla verify` for details. If other brokers have replicas of the \
+             partitions in this directory, run the export without it"
         )
     }
 }

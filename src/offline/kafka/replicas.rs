@@ -35,9 +35,9 @@ pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) 
     let absent: Vec<_> = newest.voters.iter().filter(|id| copies.iter().all(|copy| copy.node != **id)).collect();
     if 2 * absent.len() > newest.voters.len() {
         notes.push(format!(
-            "the imported metadata may be out of date, because you did not specify the log directories of a majority \
-             of the controllers (missing node IDs: {}). The metadata comes from controller {}, and lacks any topics, \
-             settings and records added after that controller stopped",
+            "the imported metadata may be out of date, because the log directories were not specified for most of the \
+             controllers (missing node IDs: {}). The metadata comes from controller {}, so the import lacks any \
+             topics, settings and records added after that controller stopped",
             listed(&absent),
             newest.node
         ));
@@ -90,8 +90,8 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     if !without_leader.is_empty() {
         notes.push(format!(
-            "some partitions were imported from a follower, because the leader's log directory was not specified. They \
-             may be missing the latest records produced with acks=1. Affected partitions: {}",
+            "some partitions were imported from a follower, because the leader's log directory was not specified. \
+             These partitions may be missing the latest records produced with acks=1. Affected partitions: {}",
             listed(&without_leader)
         ));
     }
@@ -100,8 +100,8 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     Err(format!(
         "found no in-sync replica of {} ({}). Specify all log directories of the brokers that host these partitions. \
-         If a partition is so new that Kafka has not created its directory yet, start Kafka, stop it, and retry the \
-         import",
+         If a partition was created just before Kafka stopped, its directory may not exist yet. In that case, start \
+         and stop Kafka once, then retry the import",
         counted(missing.len(), "partition"),
         listed(&missing)
     ))

@@ -57,8 +57,8 @@ impl ErasureClaim {
         }
         if job.hashes.is_empty() {
             return Err(
-                "the erasure receipt omits the hashes of the erased keys. Download it again as a user who has Delete \
-                 permission on the topic"
+                "the erasure receipt omits the hashes of the erased keys. Download the receipt again as a user who has \
+                 Delete permission on the topic"
                     .into(),
             );
         }
@@ -123,7 +123,7 @@ impl ErasureClaim {
             None => Ok(proof),
             Some(id) => Err(format!(
                 "NOT PROVED: topic ID {id} contains records whose keys match the erased keys. Its name is unknown, so \
-                 it may be a deleted topic that was also named {}. {remedy}",
+                 it could be a deleted topic that had the same name as the erased topic, {}. {remedy}",
                 printable(&self.topic_name)
             )),
         }

@@ -154,7 +154,9 @@ impl Partition {
         figures.utilization = pass.utilization();
         if pass.end() <= pass.begin() {
             return Err(CleaningError::Uncleanable(
-                "log.cleaner.dedupe.buffer.size is too small to hold the keys of a single batch".into(),
+                "log.cleaner.dedupe.buffer.size is too small to hold the keys of a single batch; increase this \
+                 setting"
+                    .into(),
             ));
         }
         for chunk in pass.chunks() {

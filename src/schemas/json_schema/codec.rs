@@ -40,8 +40,8 @@ impl JsonCodec {
         if (depth(value) + 1) * chain_max > WorkBudget::DEPTH_MAX {
             let most = WorkBudget::DEPTH_MAX;
             return Err(SchemaError(format!(
-                "the value is too deeply nested to validate: together with the schema's references, it is more than \
-                 {most} levels deep"
+                "the value is too deeply nested to validate: its nesting combined with the schema's references is more \
+                 than {most} levels deep"
             )));
         }
         let value = value.to_serde()?;

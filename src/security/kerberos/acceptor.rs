@@ -155,7 +155,12 @@ impl KerberosAcceptor {
     fn permitted_key(&self, (encryption_type, bytes): (i64, &[u8])) -> Result<CipherKey, String> {
         let key = CipherKey::new(encryption_type, bytes).map_err(|why| format!("session key: {why}"))?;
         let is_permitted = self.encryption_types.contains(&encryption_type);
-        let why = || format!("session key: {} is not in permitted_enctypes", encryption_type_name(encryption_type));
+        let why = || {
+            format!(
+                "the session key's encryption type {} is not in permitted_enctypes",
+                encryption_type_name(encryption_type)
+            )
+        };
         is_permitted.then_some(key).ok_or_else(why)
     }
 
@@ -163,7 +168,7 @@ impl KerberosAcceptor {
     fn check(&self, ticket: &TicketContent<'_>, proof: &Authenticator<'_>, now_ms: i64) -> Result<(), String> {
         let skew_ms = self.clock_skew_ms;
         if proof.client != ticket.client {
-            Err(format!("the client presented this ticket, but claims to be another principal, {}", proof.client))
+            Err(format!("the authenticator names another principal ({}), not the ticket's client", proof.client))
         } else if !proof.checksum.is_some_and(|(kind, it)| kind == GSS_CHECKSUM && it.len() >= GSS_CHECKSUM_BYTES_MIN) {
             Err("the authenticator has no GSS-API checksum".into())
         } else if (proof.time_ms - now_ms).abs() > skew_ms {

@@ -111,8 +111,8 @@ impl KerberosClient {
         match now_ms.saturating_sub(keytab.rejected_ms.load(Ordering::Relaxed)) >= self.relogin_pause_ms.min(now_ms) {
             true => Ok(()),
             false => Err(format!(
-                "the KDC recently rejected the key of {}. The next attempt is made when the keytab changes, or after \
-                 sasl.kerberos.min.time.before.relogin",
+                "the KDC recently rejected the key of {}. Ottla will retry when the keytab changes or \
+                 sasl.kerberos.min.time.before.relogin has elapsed",
                 self.principal
             )),
         }
@@ -158,7 +158,8 @@ impl KdcExchange<'_> {
         if let Some((PREAUTHENTICATION_REQUIRED, hints)) = kdc_error(response) {
             let is_usable = |it: &i64| self.client.encryption_types.contains(it) && keytab.key(*it, 0).is_some();
             let usable = preauthentication_types(hints).unwrap_or_default().into_iter().find(is_usable);
-            let why = "the KDC requires pre-authentication, but accepts none of the keytab's AES keys for it";
+            let why = "the KDC requires pre-authentication with an encryption type that matches none of the keytab's \
+                AES keys";
             return Ok(InitialResponse::PreauthenticationRequired(usable.ok_or(why)?));
         }
         let key = |part: &EncryptedPart<'_>| Some(keytab.key(part.encryption_type, part.key_version)?.0);
@@ -205,7 +206,7 @@ impl KdcExchange<'_> {
         });
         let ((encryption_type, key), nonce, end_ms, service) = content.ok_or(MALFORMED)?;
         if nonce != self.nonce || !service.is_like(&self.service) || !client.is_like(&self.client.principal) {
-            return Err(format!("the KDC's response, a ticket for {service}, does not match the request"));
+            return Err(format!("the KDC returned a ticket for {service} that does not match the request"));
         }
         let renew_ms = self.now_ms + ((end_ms - self.now_ms) as f64 * self.client.renew_factor) as i64;
         let key = CipherKey::new(encryption_type, key)?;
@@ -220,7 +221,7 @@ impl KdcExchange<'_> {
             6 => format!("principal {client} was not found in the Kerberos database"),
             7 => format!(
                 "service {service} was not found in the Kerberos database. Check sasl.kerberos.service.name, and \
-                 connect by the host name that is in the broker's principal"
+                 connect using the host name in the broker's principal"
             ),
             14 => format!("the KDC has no suitable AES key for {client} or {service}"),
             24 | 31 => format!("the KDC did not accept the key or ticket of {client}; the keytab may be outdated"),
@@ -260,7 +261,10 @@ impl KerberosLogin {
                 Ok(TokenSender::Client.wrap(&self.key, self.sequence, &[NO_SECURITY_LAYER, 0, 0, 0]))
             }
             Some(_) => Err("the broker requires a SASL security layer, which is not supported".into()),
-            None => Err("the broker did not prove that it has the key of its principal".into()),
+            None => {
+                Err("mutual authentication failed: the broker did not prove that it has the key of its principal"
+                    .into())
+            }
         }
     }
 }

@@ -92,7 +92,7 @@ impl<'a> KerberosModule<'a> {
 
     fn principal(&self) -> Result<Option<KerberosName>, String> {
         match self.entry.option("principal").or(self.around.java.value("sun.security.krb5.principal")) {
-            Some("*") => Err("principal=\"*\" is not supported: name one principal of the keytab".into()),
+            Some("*") => Err("principal=\"*\" is not supported: specify one of the principals in the keytab".into()),
             name => name.map(|name| KerberosName::parse(name, self.realms.default_realm())).transpose(),
         }
     }

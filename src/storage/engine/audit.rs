@@ -59,11 +59,7 @@ pub(super) fn audit(
             report(format!("the RocksDB index does not list {} among this file's contents", shown(range.start)));
         });
         if file & SEALED != 0 && file >= next_file {
-            report(
-                "this file could be overwritten, because its number is not below the next file number stored in the \
-                 RocksDB index"
-                    .into(),
-            );
+            report("this file could be overwritten, because the RocksDB index considers its file number unused".into());
         }
     }
     wrong.extend(counted.into_keys().map(|file| {

@@ -24,7 +24,7 @@ pub async fn erasures_after(parts: &TierParts, newer: &ClusterImage, after: u32)
             Err(failure @ TierError::Unavailable(_)) => return Err(failure),
             Err(failure) => {
                 tracing::error!(%failure, "cannot read the erasure job history from the bucket. Repeat every erasure \
-                    that was requested after the backup");
+                    that was requested after the backup was taken");
                 continue;
             }
         };

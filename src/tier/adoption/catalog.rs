@@ -49,9 +49,9 @@ pub fn records(
             tracing::error!(
                 order = job.id,
                 topic = job.topic_name,
-                "cannot reapply an erasure job because its details are missing from the bucket. This cluster was \
-                 restored from a backup: submit this erasure again, and any others requested for this topic since that \
-                 backup"
+                "cannot reapply an erasure job because its details are missing from the bucket. Submit this erasure \
+                 again. Also resubmit any other erasure that was requested for this topic after the restored backup \
+                 was taken"
             );
             continue;
         }

@@ -109,8 +109,8 @@ pub(super) async fn delete_dead_files(work: &mut Work<'_>, ledger: &mut Ledger) 
                 let path = work.store.files.path(file);
                 tracing::error!(
                     file = %path.display(),
-                    "a file's live byte count was incorrect, keeping the file because it still contains records (no \
-                     data was lost; please report this bug)"
+                    "a file's live byte count was incorrect, keeping the file because it still contains records. No \
+                     data was lost. Please report this bug"
                 );
                 continue;
             }
