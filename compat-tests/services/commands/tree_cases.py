@@ -105,7 +105,7 @@ def test_every_client_honours_the_profile(site: Site) -> None:
                 variables = {way: profile} if way == "OTTLA_PROFILE" else {}
                 if (command.name, way) == ("migrate check", "OTTLA_PROFILE"):
                     # Its target is optional, so the variable must not change what it checks.
-                    assert "specify --profile" in _run(site, line, **variables)[2]
+                    assert "use --profile" in _run(site, line, **variables)[2]
                 elif not _connects(site, listener, [word.replace("ADDRESS", address) for word in line], **variables):
                     missed.append(f"{command.name}: {way}")
     assert not missed

@@ -237,7 +237,7 @@ def test_live_tail_follows_the_choices() -> None:
         send(5, 35, 20)
         expect(tab.page.locator("#rows td")).to_have_text(["2", "0", "2025-06-15 20:36:40.000", "20", "20", "19 B"])
         tab.page.locator(".field-cell").click()
-        expect(tab.page.get_by_text("New records are held")).to_be_visible()
+        expect(tab.page.get_by_text("The live view is paused")).to_be_visible()
         send(21)
         tab.shows("2 new records")
         assert _texts(tab, ".field-cell") == ["20"]
