@@ -203,7 +203,7 @@ impl LoggingIn<'_> {
         MechanismExchange::Base(SaslExchange::new(chosen.mechanism, input), chosen.clone())
     }
 
-    /// `None` closes the connection without an error, as Kafka does for a replay, so that the client retries.
+    /// `None` is a replay. It closes the connection without an error, so that an honest client retries.
     async fn kerberos_step(&self, exchange: &mut KerberosExchange, token: &[u8]) -> Option<SaslStep> {
         // The KDC uses a new key at once. The periodic reload reports a file that cannot be read.
         if let Some(acceptor) = exchange.with_stale_keytab(token, self.env().wall_ms()) {

@@ -353,7 +353,7 @@ mod tests {
     #[test]
     fn no_user_gets_the_default_password() {
         assert!(load(&[]).unwrap_err().contains("set KAFKA_CLIENT_USERS and KAFKA_CLIENT_PASSWORDS"));
-        assert!(load(&USERS[..1]).unwrap_err().contains("same number of entries, but have 2 and 0"));
+        assert!(load(&USERS[..1]).unwrap_err().contains("same number of entries, but the first has 2"));
         let alone = load(&USERS[..2]).unwrap();
         assert_eq!(alone.text("listener.name.controller.plain.sasl.jaas.config"), Some(format!("{PLAIN};").as_str()));
         let several = [("KAFKA_CFG_CONTROLLER_QUORUM_VOTERS", "1@a:9093,2@b:9093")];

@@ -168,7 +168,10 @@ impl KerberosAcceptor {
     fn check(&self, ticket: &TicketContent<'_>, proof: &Authenticator<'_>, now_ms: i64) -> Result<(), String> {
         let skew_ms = self.clock_skew_ms;
         if proof.client != ticket.client {
-            Err(format!("the authenticator names another principal ({}), not the ticket's client", proof.client))
+            Err(format!(
+                "the client presented this principal's ticket, but claims to be another principal, {}",
+                proof.client
+            ))
         } else if !proof.checksum.is_some_and(|(kind, it)| kind == GSS_CHECKSUM && it.len() >= GSS_CHECKSUM_BYTES_MIN) {
             Err("the authenticator has no GSS-API checksum".into())
         } else if (proof.time_ms - now_ms).abs() > skew_ms {
