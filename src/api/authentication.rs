@@ -269,13 +269,13 @@ impl LoggingIn<'_> {
                     }
                     None => (Principal::user(&user).in_groups(groups), expires_ms),
                 };
-                if renews.is_some_and(|earlier| earlier.principal.to_string() != principal.to_string()) {
+                if renews.as_ref().is_some_and(|earlier| earlier.principal.to_string() != principal.to_string()) {
                     let told = "Cannot change principals during re-authentication";
                     return self.fail(to, "the client re-authenticated as a different user", told.into());
                 }
                 let left = expires_ms.map(|end| Duration::from_millis(u64::try_from(end - now_ms).unwrap_or(0)));
                 let session_max = login.session_max.into_iter().chain(left).min();
-                self.open(principal, mechanism, session_max);
+                self.open(principal, mechanism, session_max, renews.is_some());
                 // Without SaslAuthenticate, GSSAPI has no last token.
                 let is_silent = to.is_none() && mechanism == GSSAPI;
                 if is_silent {
@@ -292,13 +292,18 @@ impl LoggingIn<'_> {
     }
 
     /// Serves the client from now on, until its session expires.
-    fn open(&self, principal: Principal, mechanism: &'static str, session_max: Option<Duration>) {
+    fn open(&self, principal: Principal, mechanism: &'static str, session_max: Option<Duration>, renews: bool) {
         let Connection { id, peer, .. } = &**self.connection;
         tracing::debug!(connection = id, %peer, %principal, %mechanism, "authenticated");
         self.connection.authenticated(principal.clone());
         let began = self.env().now();
         let ends = session_max.map(|most| began + most);
-        self.session.put(SaslState::Session(SaslLogin { principal, mechanism, began, ends }));
+        self.session.put(SaslState::Session(SaslLogin {
+            principal,
+            mechanism,
+            renewed: renews.then_some(began),
+            ends,
+        }));
     }
 
     /// The token in a SaslAuthenticate request.

@@ -13,7 +13,7 @@ use ottla_security::sasl::SaslExchange;
 
 pub(super) const SASL_HANDSHAKE: i16 = 17;
 
-/// The shortest time between two logins on one connection (`Selector`).
+/// The shortest time between two re-authentications on one connection (`Selector`).
 const LOGIN_PAUSE: Duration = Duration::from_secs(1);
 
 /// The login of one connection.
@@ -61,7 +61,8 @@ pub(super) enum MechanismExchange {
 pub(super) struct SaslLogin {
     pub principal: Principal,
     pub mechanism: &'static str,
-    pub began: Instant,
+    /// When the client last re-authenticated.
+    pub renewed: Option<Instant>,
     pub ends: Option<Instant>,
 }
 
@@ -96,7 +97,7 @@ impl SaslSession {
         let SaslState::Session(login) = &*state else { return Admission::LogIn };
         let Some(ends) = login.ends else { return Admission::Serve };
         match api_key == Some(SASL_HANDSHAKE) {
-            true if now >= login.began + LOGIN_PAUSE => Admission::LogIn,
+            true if login.renewed.is_none_or(|at| now >= at + LOGIN_PAUSE) => Admission::LogIn,
             true => Admission::Serve,
             false if now >= ends => Admission::Expired,
             false => Admission::Serve,

@@ -171,10 +171,13 @@ impl Acceptor {
         let open = OpenConnection { _slot: slot, stats: Arc::clone(&self.stats) };
         let (shared, security) = (Arc::clone(&self.shared), self.bound.security.clone());
         let of_connection = Arc::clone(&self.stats);
+        // A load balancer's health check may reset the connection during the handshake.
+        let is_health_check = self.bound.proxies.contains(address);
         let serving = async move {
-            if let Some(stream) = opening::open(&shared, stream, &connection, security.as_deref(), &of_connection).await
-            {
-                connection::serve(shared, stream, connection, of_connection, used).await;
+            match opening::open(&shared, stream, &connection, security.as_deref()).await {
+                Ok(Some(stream)) => connection::serve(shared, stream, connection, of_connection, used).await,
+                Err(why) if !is_health_check => opening::report_failure(&shared, &connection, &of_connection, &why),
+                Ok(None) | Err(_) => {}
             }
         };
         let stats = Arc::clone(&self.stats);

@@ -68,36 +68,31 @@ impl HandshakeTurns {
     }
 }
 
-/// The stream that carries requests; `None` if the handshake fails or the client was only probing the port.
+/// The stream that carries requests; `None` if the client was only probing the port.
 pub(super) async fn open(
     shared: &NetworkState,
     stream: Box<dyn Duplex>,
     connection: &Arc<Connection>,
     security: Option<&ListenerSecurity>,
-    stats: &ListenerStats,
-) -> Option<Box<dyn Duplex>> {
-    let Some(tls) = security.and_then(|security| security.tls.as_ref()) else { return Some(stream) };
+) -> Result<Option<Box<dyn Duplex>>, String> {
+    let Some(tls) = security.and_then(|security| security.tls.as_ref()) else { return Ok(Some(stream)) };
     let opened =
         shared.env.timeout(LOGIN_TIMEOUT, shared.handshakes.run(&shared.env, tls.accept_unless_probe(stream))).await;
-    match opened.unwrap_or_else(|| Err("TLS handshake timed out".into())) {
-        Ok(None) => None,
-        Ok(Some((stream, name))) => {
-            // On a SASL listener the principal comes from SASL, not from the certificate.
-            if let Some(name) = name.filter(|_| connection.sasl.is_none()) {
-                connection.authenticated(Principal::user(&name));
-            }
-            Some(stream)
-        }
-        Err(why) => {
-            let Connection { id, peer, .. } = &**connection;
-            stats.failed_handshakes.add(1);
-            let reason = || format!("Listener {} closed a connection: {why}", connection.listener);
-            shared.refusals.note_connection(peer.ip(), "SSL_HANDSHAKE_FAILED", reason);
-            if let Some(left_out) = shared.failed_handshakes.admit(shared.env.now()) {
-                tracing::info!(connection = id, %peer, left_out, "connection closed: {why}");
-            }
-            None
-        }
+    let Some((stream, name)) = opened.ok_or("TLS handshake timed out")?? else { return Ok(None) };
+    // On a SASL listener the principal comes from SASL, not from the certificate.
+    if let Some(name) = name.filter(|_| connection.sasl.is_none()) {
+        connection.authenticated(Principal::user(&name));
+    }
+    Ok(Some(stream))
+}
+
+pub(super) fn report_failure(shared: &NetworkState, connection: &Connection, stats: &ListenerStats, why: &str) {
+    let Connection { id, peer, listener, .. } = connection;
+    stats.failed_handshakes.add(1);
+    let reason = || format!("Listener {listener} closed a connection: {why}");
+    shared.refusals.note_connection(peer.ip(), "SSL_HANDSHAKE_FAILED", reason);
+    if let Some(left_out) = shared.failed_handshakes.admit(shared.env.now()) {
+        tracing::info!(connection = id, %peer, left_out, "connection closed: {why}");
     }
 }
 

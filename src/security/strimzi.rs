@@ -252,7 +252,9 @@ impl StrimziRules {
                 Some(Value::String(name)) => name.clone(),
                 Some(value @ (Value::Number(_) | Value::Bool(_))) => value.to_string(),
                 // The library would give all such tokens the one user "null".
-                Some(Value::Null) => return Err("the token's user name claim is null".into()),
+                Some(Value::Null) if matches!(claim, UsernameClaim::Name(_)) => {
+                    return Err("the token's user name claim is null".into());
+                }
                 _ => String::new(),
             };
             if !name.is_empty() {
