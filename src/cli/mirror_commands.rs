@@ -57,7 +57,8 @@ impl MirrorInvocation<'_> {
     pub(super) async fn report_start(&self, topics: &BTreeSet<String>, timeout: Duration) -> Result<(), String> {
         let (mirror, missing) = mirrors::await_start(self.client, self.name, topics, (self.began, timeout)).await?;
         if !missing.is_empty() {
-            let (count, of, lines) = (missing.len(), counted(topics.len(), "topic"), missing.join(".\n  "));
+            let lines = Vec::from_iter(missing.iter().map(|line| line.trim_end_matches('.'))).join(".\n  ");
+            let (count, of) = (missing.len(), counted(topics.len(), "topic"));
             return Err(format!(
                 "Mirroring has not started for some topics: on this cluster, {count} of {of} did not \
                  appear.\n  {lines}.\nThe mirror keeps retrying."

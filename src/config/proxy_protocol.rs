@@ -5,9 +5,7 @@ use std::net::IpAddr;
 use ipnet::IpNet;
 
 use super::layers::Config;
-use super::value::SettingValue;
-
-pub(super) const PROXY_NETWORKS: &str = "ottla.proxy.protocol.networks";
+use super::rules::{PROXY_NETWORKS, network};
 
 /// The networks whose connections to a listener must begin with a PROXY protocol header.
 #[derive(Clone, Default, Debug)]
@@ -31,20 +29,4 @@ pub fn unexpected_proxy_header(first_bytes: &[u8]) -> Option<String> {
         "the connection begins with a PROXY protocol header (version {version}), but its source address is not a \
          trusted proxy. To accept the header, add the address to listener.name.<listener>.{PROXY_NETWORKS}"
     ))
-}
-
-/// Without a listener, the setting would also demand a header from the other nodes in those networks.
-pub(super) fn check(name: &str, value: &SettingValue) -> Result<(), String> {
-    let SettingValue::List(entries) = value else { return Ok(()) };
-    if !entries.is_empty() && name.strip_prefix("listener.name.").and_then(|it| it.split_once('.')).is_none() {
-        return Err(format!("{name} must be set for one listener: use listener.name.<listener>.{PROXY_NETWORKS}"));
-    }
-    let invalid = entries.iter().find(|entry| network(entry).is_none());
-    invalid.map_or(Ok(()), |entry| {
-        Err(format!("invalid entry {entry:?} in {name}: expected an IP address, or a network such as 10.0.0.0/24"))
-    })
-}
-
-fn network(text: &str) -> Option<IpNet> {
-    text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(|address| address.to_canonical().into()))
 }

@@ -3,6 +3,10 @@
 //! Invariants: pure. An error is Kafka's whole sentence. A value that is not of the checked type passes: its type was
 //! refused before.
 
+use std::net::IpAddr;
+
+use ipnet::IpNet;
+
 use super::schema_settings::{HttpAddress, PublicUrl, SubjectStrategy};
 use super::value::{SettingValue, invalid};
 use ottla_base::ids::KafkaUuid;
@@ -78,6 +82,24 @@ pub fn bootstrap_servers(name: &str, value: &SettingValue) -> Result<(), String>
         }
     }
     Ok(())
+}
+
+pub const PROXY_NETWORKS: &str = "ottla.proxy.protocol.networks";
+
+/// Without a listener, the setting would also demand a header from the other nodes in those networks.
+pub fn proxy_networks(name: &str, value: &SettingValue) -> Result<(), String> {
+    let SettingValue::List(entries) = value else { return Ok(()) };
+    if !entries.is_empty() && name.strip_prefix("listener.name.").and_then(|it| it.split_once('.')).is_none() {
+        return Err(format!("{name} must be set for one listener: use listener.name.<listener>.{PROXY_NETWORKS}"));
+    }
+    let invalid = entries.iter().find(|entry| network(entry).is_none());
+    invalid.map_or(Ok(()), |entry| {
+        Err(format!("invalid entry {entry:?} in {name}: expected an IP address, or a network such as 10.0.0.0/24"))
+    })
+}
+
+pub fn network(text: &str) -> Option<IpNet> {
+    text.parse().ok().or_else(|| text.parse::<IpAddr>().ok().map(|address| address.to_canonical().into()))
 }
 
 pub fn gzip_level(name: &str, value: &SettingValue) -> Result<(), String> {

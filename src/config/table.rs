@@ -298,7 +298,7 @@ settings! {
     }
     section "PROXY protocol" {
         "ottla.proxy.protocol.networks" ottla_proxy_protocol_networks: Vec<String> = "",
-            Custom { check: crate::proxy_protocol::check, allowed: "IP addresses and CIDR networks" }, ReadOnly, Yes,
+            Custom { check: rules::proxy_networks, allowed: "IP addresses and CIDR networks" }, ReadOnly, Yes,
             "The addresses of trusted load balancers. Connections from these addresses must begin with a PROXY \
              protocol header (version 1 or 2). ACLs, limits and logs use the client address in the header. Configure \
              each listener separately, as in `listener.name.<listener>.ottla.proxy.protocol.networks`.";

@@ -33,6 +33,7 @@ fn unreadable(files: &SourceFiles) -> Vec<String> {
 fn broken_links(pages: &SourceFiles) -> Vec<String> {
     let mut wrong = Vec::new();
     for (page, text) in pages {
+        let text = String::from_iter(text.split("```").step_by(2));
         for (at, _) in text.match_indices("](") {
             let link = text[at + 2..].split(')').next().unwrap_or_default();
             let (target, anchor) = link.split_once('#').unwrap_or((link, ""));
@@ -115,7 +116,7 @@ fn files_open_with_their_purpose_and_stay_readable() {
 #[test]
 fn links_between_pages_lead_somewhere() {
     assert_none(&broken_links(&pages()));
-    let page = example(&[("docs/a.md", "[a](../README.md#ottla) [b](../README.md#top) [c](b.md)")]);
+    let page = example(&[("docs/a.md", "[a](../README.md#ottla) [b](../README.md#top) [c](b.md) ```[d](code)```")]);
     assert_eq!(broken_links(&page), ["docs/a.md: ../README.md#top", "docs/a.md: b.md"]);
 }
 

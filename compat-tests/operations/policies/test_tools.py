@@ -122,7 +122,8 @@ def test_mirror(site: Site, work: Path) -> None:
         properties = work / "source.properties"
         properties.write_text(f"bootstrap.servers={source.bootstrap}\n")
         site.ottla("cluster-mirrors", "--create", "--mirror", "m", "--mirror-config", str(properties))
-        site.ottla("cluster-mirrors", "--start", "--mirror", "m", "--topics", ".*")
+        said = site.ottla("cluster-mirrors", "--start", "--mirror", "m", "--topics", ".*", code=1)
+        assert "Topic wide would violate policy limits" in said, said
         shows("Topic wide would violate policy limits: partitions")
         admin_requests.create_partitions(source.bootstrap, "fine", 3)
         shows("Topic fine would violate policy limits: partitions")

@@ -121,7 +121,7 @@ fn errors_name_the_policy_and_the_field() {
         (r#""settings": {"retention.ms": {"max": "7d"}}"#, "settings: retention.ms: max: Not a number"),
         (r#""settings": {"retention.ms": {"max": -5}}"#, "settings: retention.ms: max: expected a finite number"),
         (r#""settings": {"retention.ms": {"min": -1, "max": 9}}"#, "settings: retention.ms: min is greater"),
-        (r#""settings": {"retention.ms": {"min": 1, "allowed": [1]}}"#, "settings: retention.ms: allowed cannot"),
+        (r#""settings": {"retention.ms": {"min": 1, "allowed": [1]}}"#, "settings: retention.ms: the field allowed"),
         (r#""settings": {"local.retention.ms": {"max": -2}}"#, "settings: local.retention.ms: max: -2 stands for"),
         (r#""settings": {"cleanup.policy": {"max": 1}}"#, "settings: cleanup.policy: the setting is not a number"),
         (r#""settings": {"cleanup.policy": {"allowed": []}}"#, "settings: cleanup.policy: allowed: expected an"),

@@ -97,7 +97,8 @@ impl KerberosRealms {
         if kdcs.is_empty() {
             let note = if self.has_skipped_directory { ". An includedir was not available" } else { "" };
             return Err(format!(
-                "{} lists no kdc for realm {realm}. Add one to [realms], because Ottla does not look up KDCs in DNS{note}",
+                "{} lists no kdc for realm {realm}. Add one to [realms], because Ottla does not look up KDCs in \
+                 DNS{note}",
                 self.path
             ));
         }

@@ -170,7 +170,10 @@ fn super_users_are_separated_by_semicolons() {
 }
 
 /// Keys whose value is a name, a secret or an address that only its user can judge.
-const FREE_TEXTS: [&str; 9] = [
+const FREE_TEXTS: [&str; 11] = [
+    "sasl.kerberos.service.name",
+    // Parsed only on a listener that enables GSSAPI.
+    "sasl.kerberos.principal.to.local.rules",
     "delegation.token.secret.key",
     "sasl.oauthbearer.expected.audience",
     "sasl.oauthbearer.expected.issuer",

@@ -23,7 +23,7 @@ const TIMEOUT: Duration = Duration::from_secs(15);
 pub(super) struct KeySample(pub BTreeSet<(Vec<u8>, PartitionIndex)>);
 
 /// Adds the schemas that a sample of the stored keys names and `schemas` lacks. They may belong to another subject, as
-/// in a copied topic. Fails if most keys have a schema, and one cannot be loaded. Without Read permission, adds nothing.
+/// in a copied topic. Fails if most keys have a schema, and one cannot be loaded. Needs Read, or adds nothing.
 pub async fn add_stored_key_schemas(
     schemas: &mut Vec<Arc<LoadedSchema>>,
     loader: &SchemaLoader,
