@@ -73,9 +73,12 @@ def decode(kind: Kind, source: io.BytesIO) -> Any:
 class Speaker:
     """One connection, with one request at a time."""
 
-    def __init__(self, address: str) -> None:
-        host, port = address.split(":")
-        self.stream = socket.create_connection((host, int(port)), LIMIT_S).makefile("rwb")
+    def __init__(self, address: str | socket.socket) -> None:
+        """Connects to `host:port`, or uses a socket that is already connected."""
+        if isinstance(address, str):
+            host, port = address.split(":")
+            address = socket.create_connection((host, int(port)), LIMIT_S)
+        self.stream = address.makefile("rwb")
 
     def call(self, api: str, version: int, /, **fields: Any) -> Any:
         """Sends a request. Returns the answer, which must have the shape of its version to the last byte."""
