@@ -48,7 +48,6 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use acceptor::Acceptor;
 use budget::Budget;
 use ottla_api::context::{Connection, Services};
 use ottla_api::dispatch::{self, DispatchOutcome};
@@ -167,7 +166,7 @@ impl Listeners {
         for ((bound, listener), stats) in self.bound.into_iter().zip(&stats.listeners) {
             tracing::info!(listener = &*bound.name, address = %bound.address, "listening");
             let rate = ConnectionRate::default();
-            let accepting = Acceptor { shared: Arc::clone(&shared), bound, stats: Arc::clone(stats), rate };
+            let accepting = acceptor::Acceptor { shared: Arc::clone(&shared), bound, stats: Arc::clone(stats), rate };
             spawn_vital(&shared.env, "listener", Arc::new(accepting).run(listener));
         }
         Network { shared, stats }

@@ -191,7 +191,7 @@ pub(super) fn token_source(
     let (claims, handler) = (unsigned_claims(entry)?, &settings.sasl_login_callback_handler_class);
     let asks_provider = is_class(handler, "OAuthBearerLoginCallbackHandler");
     let origin = match filled(&settings.sasl_oauthbearer_token_endpoint_url) {
-        _ if is_class(handler, strimzi::LOGIN_HANDLER) => StrimziOptions::read(entry, around)?.token_origin()?,
+        _ if is_class(handler, strimzi::LOGIN_HANDLER) => strimzi_token_origin(&StrimziOptions::read(entry, around)?)?,
         _ if !asks_provider && !claims.is_empty() => TokenOrigin::Unsigned(claims),
         None if asks_provider => return Err(format!("{TOKEN_URL} is not set")),
         None => return Ok(None),
@@ -215,6 +215,26 @@ pub(super) fn token_source(
     }
     let window = settings.sasl_login_refresh_window_factor.clamp(0.5, 0.95);
     Ok(Some(TokenSource { origin, extensions, window, held: ArcSwapOption::empty(), turn: Semaphore::new(1) }))
+}
+
+fn strimzi_token_origin(options: &StrimziOptions<'_>) -> Result<TokenOrigin, String> {
+    if let Some(path) = options.get("access.token.location") {
+        return Ok(TokenOrigin::File(path.to_owned()));
+    }
+    let ((url, access), id) = (options.url("token.endpoint.uri")?, options.required("client.id")?);
+    let mut fields = vec![("grant_type", options.get("client.credentials.grant.type").unwrap_or("client_credentials"))];
+    fields.extend(["scope", "audience"].into_iter().filter_map(|name| Some((name, options.get(name)?))));
+    let proof = match options.get("client.assertion.location") {
+        Some(path) => {
+            fields.push(("client_id", id));
+            ClientProof::AssertionFile(path.to_owned())
+        }
+        None => {
+            ClientProof::Basic(strimzi::basic(&form_encoded(id), &form_encoded(options.required("client.secret")?)))
+        }
+    };
+    let form = Vec::from_iter(fields.into_iter().map(|(name, value)| format!("{name}={}", form_encoded(value))));
+    Ok(TokenOrigin::Endpoint(Box::new(TokenEndpoint { url, access, form: form.join("&"), proof })))
 }
 
 /// The claims that `unsecuredLogin…Claim_<name>` give. A list begins with the letter that separates its entries.

@@ -12,7 +12,6 @@ use serde_json::Value;
 
 use super::Secret;
 use super::groups_claim::{GROUPS_CLAIM, GroupsClaim};
-use super::identity_provider::{ClientProof, TokenEndpoint, TokenOrigin, form_encoded};
 use super::jaas::LoginEntry;
 use super::material::Surroundings;
 use super::web_access::WebAccess;
@@ -145,25 +144,6 @@ impl<'a> StrimziOptions<'a> {
         })
     }
 
-    pub fn token_origin(&self) -> Result<TokenOrigin, String> {
-        if let Some(path) = self.get("access.token.location") {
-            return Ok(TokenOrigin::File(path.to_owned()));
-        }
-        let ((url, access), id) = (self.url("token.endpoint.uri")?, self.required("client.id")?);
-        let mut fields =
-            vec![("grant_type", self.get("client.credentials.grant.type").unwrap_or("client_credentials"))];
-        fields.extend(["scope", "audience"].into_iter().filter_map(|name| Some((name, self.get(name)?))));
-        let proof = match self.get("client.assertion.location") {
-            Some(path) => {
-                fields.push(("client_id", id));
-                ClientProof::AssertionFile(path.to_owned())
-            }
-            None => ClientProof::Basic(basic(&form_encoded(id), &form_encoded(self.required("client.secret")?))),
-        };
-        let form = Vec::from_iter(fields.into_iter().map(|(name, value)| format!("{name}={}", form_encoded(value))));
-        Ok(TokenOrigin::Endpoint(Box::new(TokenEndpoint { url, access, form: form.join("&"), proof })))
-    }
-
     fn keys_expiry_ms(&self) -> Result<i64, String> {
         let expiry = self.number("jwks.expiry.seconds", 360)?;
         match expiry > self.number("jwks.refresh.seconds", 300)? {
@@ -194,7 +174,7 @@ impl<'a> StrimziOptions<'a> {
         Ok(if usernames.is_empty() { vec![(UsernameClaim::Name("sub".into()), String::new())] } else { usernames })
     }
 
-    fn url(&self, name: &str) -> Result<(String, WebAccess), String> {
+    pub fn url(&self, name: &str) -> Result<(String, WebAccess), String> {
         let url = self.required(name)?.trim();
         if !["http://", "https://"].iter().any(|scheme| url.to_lowercase().starts_with(scheme)) {
             return Err(format!("{PREFIX}{name}={url}: expected a URL that starts with https: or http:"));
@@ -207,11 +187,11 @@ impl<'a> StrimziOptions<'a> {
         Ok((url.to_owned(), access.retrying(pause_ms.into(), i64::from(pause_ms).saturating_mul(retries.into()))))
     }
 
-    fn get(&self, name: &str) -> Option<&str> {
+    pub fn get(&self, name: &str) -> Option<&str> {
         self.values.get(name).map(String::as_str)
     }
 
-    fn required(&self, name: &str) -> Result<&str, String> {
+    pub fn required(&self, name: &str) -> Result<&str, String> {
         self.get(name).ok_or_else(|| format!("Strimzi option {PREFIX}{name} is required"))
     }
 
@@ -270,7 +250,8 @@ pub(super) fn extension_name(option: &str) -> Option<&str> {
     option.strip_prefix(PREFIX)?.strip_prefix(EXTENSION)
 }
 
-fn basic(id: &str, secret: &str) -> Secret {
+/// The `Authorization` header for a client ID and secret.
+pub(super) fn basic(id: &str, secret: &str) -> Secret {
     Secret(format!("Basic {}", BASE64.encode(format!("{id}:{secret}"))).into_bytes())
 }
 

@@ -9,7 +9,7 @@ use crate::sources::{SourceFiles, below, root, sources};
 /// Outside crates that only some files of their crate may name. Cargo keeps them from all other crates.
 const WALLS: &[(&str, &[&str])] = &[
     ("rocksdb", &["src/storage/engine/rocks.rs", "src/storage/engine/frozen.rs", "src/storage/engine/small_store.rs"]),
-    ("kerbcore", &["src/security/kerberos/mod.rs"]),
+    ("kerbcore", &["src/security/kerberos/ciphers.rs"]),
     ("openraft", &["src/metadata/quorum/"]),
     ("openraft_rt", &["src/metadata/quorum/"]),
 ];

@@ -9,9 +9,13 @@ use std::time::Duration;
 use aws_lc_rs::digest;
 use parking_lot::Mutex;
 
+use super::ciphers::{CipherKey, encryption_type_name};
+use super::keytab::Keytab;
 use super::messages::{ApRequest, Authenticator, TicketContent, USAGE_AUTHENTICATOR, USAGE_TICKET};
+use super::names::KerberosName;
+use super::replays::ReplayCache;
+use super::short_names::ShortNameRules;
 use super::tokens::{self, AP_REPLY, AP_REQUEST, GSS_CHECKSUM, NO_SECURITY_LAYER, TokenSender};
-use super::{CipherKey, KerberosName, Keytab, ReplayCache, ShortNameRules, encryption_type_name};
 use ottla_base::timestamps::timestamp_text;
 
 /// "No security layer", and the buffer size that Kafka sends with it.

@@ -8,12 +8,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicI64, AtomicUsize, Ordering};
 
 use super::asn1::{self, Asn1};
+use super::ciphers::CipherKey;
+use super::keytab::Keytab;
 use super::messages::{
     ApRequest, Authenticator, EncryptedPart, NAME_PRINCIPAL, NAME_SERVICE, PROTOCOL_VERSION, USAGE_AUTHENTICATOR,
     typed_bytes,
 };
+use super::names::KerberosName;
+use super::realms::KerberosRealms;
 use super::tokens::{self, AP_REQUEST, GSS_CHECKSUM, NO_SECURITY_LAYER, TokenSender};
-use super::{CipherKey, KerberosName, KerberosRealms, Keytab};
 
 const AS_REQUEST: u8 = 10;
 const TGS_REQUEST: u8 = 12;

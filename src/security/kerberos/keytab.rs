@@ -11,7 +11,8 @@ use arc_swap::ArcSwap;
 use bytes::{Buf, BufMut};
 use parking_lot::Mutex;
 
-use super::{CipherKey, KerberosName, encryption_type_name};
+use super::ciphers::{CipherKey, encryption_type_name};
+use super::names::KerberosName;
 use crate::material::ReadFile;
 
 /// Unauthenticated clients can cause the file to be read, but not more often than this.

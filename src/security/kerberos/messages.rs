@@ -1,7 +1,8 @@
 //! The Kerberos messages that a client and a service exchange (RFC 4120, sections 5.3 and 5.5). Pure.
 
 use super::asn1::{self, Asn1};
-use super::{CipherKey, KerberosName};
+use super::ciphers::CipherKey;
+use super::names::KerberosName;
 
 pub const PROTOCOL_VERSION: i64 = 5;
 /// The name type of users, and of services that are named by their host.

@@ -2,7 +2,7 @@
 
 use std::io::ErrorKind;
 
-use super::ENCRYPTION_TYPES;
+use super::ciphers::ENCRYPTION_TYPES;
 use crate::material::ReadFile;
 use ottla_config::{JavaOptions, security_variables};
 

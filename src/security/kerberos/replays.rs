@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::KerberosName;
+use super::names::KerberosName;
 
 /// About 12 MB, which is enough for 800 logins per second with the default clock skew.
 const ENTRIES_MAX: usize = 250_000;

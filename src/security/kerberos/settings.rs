@@ -4,10 +4,13 @@
 
 use std::time::Duration;
 
-use super::{
-    KerberosAcceptor, KerberosClient, KerberosName, KerberosRealms, Keytab, ShortNameRules, TicketSource,
-    cached_ticket, krb5_conf_path,
-};
+use super::acceptor::KerberosAcceptor;
+use super::initiator::{KerberosClient, TicketSource};
+use super::keytab::Keytab;
+use super::names::KerberosName;
+use super::realms::{KerberosRealms, krb5_conf_path};
+use super::short_names::ShortNameRules;
+use super::ticket_cache::cached_ticket;
 use crate::jaas::{LoginEntry, LoginModule};
 use crate::material::Surroundings;
 use ottla_config::{BrokerSettings, security_variables};

@@ -2,7 +2,7 @@
 //!
 //! Invariant: a rule gives the name that it gives in Kafka, or the client is rejected.
 
-use super::KerberosName;
+use super::names::KerberosName;
 use crate::mapping;
 use ottla_config::{JavaPattern, Replacement, java_replace_first};
 

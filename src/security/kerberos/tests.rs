@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use proptest::prelude::*;
 
+use super::ciphers::CipherKey;
 use super::messages::{EncryptedPart, NAME_PRINCIPAL, NAME_SERVICE, USAGE_TICKET, encode_typed_bytes};
 use super::tokens::TokenSender;
 use super::*;

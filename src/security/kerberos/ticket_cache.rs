@@ -2,7 +2,9 @@
 
 use bytes::Buf;
 
-use super::{CipherKey, KerberosName, KerberosTicket};
+use super::ciphers::CipherKey;
+use super::initiator::KerberosTicket;
+use super::names::KerberosName;
 
 struct CacheEntry<'a> {
     client: KerberosName,

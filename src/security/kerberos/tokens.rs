@@ -1,7 +1,7 @@
 //! The GSS-API tokens that carry Kerberos in SASL (RFC 4121, section 4). Pure.
 
-use super::CipherKey;
 use super::asn1::Asn1;
+use super::ciphers::CipherKey;
 use crate::{der, same_secret};
 
 /// The encoded object identifier 1.2.840.113554.1.2.2.
