@@ -111,10 +111,12 @@ fn before_a_login_nothing_else_is_answered() {
 fn a_login_with_an_end_is_renewed_by_the_same_user() {
     let broker = secured(&[("connections.max.reauth.ms", "3600000")]);
     let mut client = broker.client();
-    assert_eq!(handshake(&mut client, 1, "PLAIN"), code::NONE);
-    assert_eq!(authenticate(&mut client, 2, b"\0alice\0other"), (code::NONE, 3_600_000));
+    for _ in ["the login", "its first renewal, which may come at once"] {
+        assert_eq!(handshake(&mut client, 1, "PLAIN"), code::NONE);
+        assert_eq!(authenticate(&mut client, 2, b"\0alice\0other"), (code::NONE, 3_600_000));
+    }
     let early = client.call(1, &SaslHandshakeRequest::default().with_mechanism(text("PLAIN")));
-    assert_eq!(early.error_code, ILLEGAL_SASL_STATE, "within a second of the login before");
+    assert_eq!(early.error_code, ILLEGAL_SASL_STATE, "within a second of the last renewal");
     assert!(!client.call(12, &metadata(12, &[])).brokers.is_empty(), "and the client is still served");
 }
 
