@@ -243,13 +243,15 @@ impl Partition {
 
     /// Truncates the log so that it ends at `to`, or at the start of the batch that contains `to`.
     pub async fn truncate_to(self: &Arc<Self>, at: &FetchPosition, mut to: Offset) -> Result<(), FollowerError> {
+        let is_compacted = self.settings().cleanup_policy.compact;
         loop {
             let truncation = {
                 let mut core = self.core.lock();
                 core.check_position(at)?;
-                let is_mirror = core.mirror != MirrorMode::Off;
+                // A compaction pass that was interrupted has left no mark, but it has used only committed records.
+                let may_be_compacted = is_compacted && core.mirror == MirrorMode::Off && to < core.high_watermark;
                 let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
-                if is_mirror && to < log.log_end() && ottla_storage::log::is_compacted_beyond(log, to) {
+                if to < log.log_end() && (may_be_compacted || ottla_storage::log::is_compacted_beyond(log, to)) {
                     // The rest would lack the earlier values of the keys that are dropped, and its source has them.
                     to = 0;
                 }

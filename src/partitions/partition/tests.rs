@@ -250,6 +250,24 @@ async fn after_an_unclean_election_committed_records_are_truncated() {
 }
 
 #[tokio::test]
+async fn a_follower_that_has_compacted_beyond_the_leaders_end_copies_the_whole_log() {
+    let mut cluster = TestCluster::new(1);
+    cluster.elect(1, &[1, 2, 3], &[1, 2, 3]);
+    cluster.produce(1, 3).await.unwrap();
+    cluster.catch_up(&[2, 3]).await;
+    cluster.elect(1, &[1, 2], &[1, 2, 3]);
+    cluster.produce(1, 3).await.unwrap();
+    cluster.catch_up(&[2]).await;
+    cluster.partition(2).core.lock().log.as_mut().unwrap().finish_pass(6, |_| {}).unwrap();
+    cluster.elect(3, &[3], &[1, 2, 3]);
+    cluster.fetch(1).await.unwrap();
+    cluster.fetch(2).await.unwrap();
+    assert_eq!((cluster.ends(1), cluster.ends(2)), ((3, 3), (0, 0)), "only 2 may lack values that 3 has");
+    cluster.catch_up(&[2]).await;
+    assert_eq!(cluster.bytes(2).await, cluster.bytes(3).await);
+}
+
+#[tokio::test]
 async fn records_fetched_in_another_epoch_are_not_appended() {
     let mut cluster = TestCluster::new(1);
     cluster.elect(1, &[1, 2, 3], &[1, 2, 3]);
