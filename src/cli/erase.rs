@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 
@@ -19,12 +20,14 @@ use ottla_base::timestamps::timestamp_text;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_jobs;
 use ottla_tools::receipt::{Receipt, job_text};
-use ottla_tools::records::{JsonKeys, LoadedSchema, SchemaLoader, add_stored_key_schemas};
+use ottla_tools::records::{JsonKeys, KeySample, LoadedSchema, SchemaLoader};
 
 /// What it costs to retire the keys of a topic.
 pub(super) const PRICE_OF_RETIRING: &str = "Retiring a topic's encryption keys re-encrypts the whole topic with \
     a new key and destroys the old keys. All records of this topic in older backups become unreadable. Create a new \
     backup afterwards.";
+
+const USE_HEX: &str = "Nothing was changed. To specify the keys' bytes instead, use --hex";
 
 const KEY_AS_WRITTEN: &str = "which would be treated as part of the key. Nothing was changed. Each line must contain \
     a key and nothing else. If a key really contains these characters, use --key or --hex";
@@ -134,7 +137,9 @@ impl EraseArgs {
     async fn follow(&self, client: &KafkaClient, id: u32) -> Result<Receipt, String> {
         let mut receipt = self.shared.wait(client, id).await?;
         if let Some(warning) = receipt.warnings.first_mut()
-            && self.key_schemas(client, &receipt.order.topic).await.is_ok_and(|versions| !versions.is_empty())
+            && let Ok(loader) = self.registry.schemas(&self.shared.client, client).await
+            && let Some(Ok(versions)) = client.env().timeout(LOOKUP_TIMEOUT, loader.of_keys(&receipt.order.topic)).await
+            && !versions.is_empty()
         {
             warning.push_str(
                 ". This may be normal: each key is counted once for every schema that it was serialized with, and only \
@@ -144,14 +149,42 @@ impl EraseArgs {
         self.shared.report(receipt)
     }
 
-    /// The versions of the topic's key schema; none if no registry is known.
-    async fn key_schemas(&self, client: &KafkaClient, topic: &str) -> Result<Vec<Arc<LoadedSchema>>, String> {
-        let schemas = self.registry.schemas(&self.shared.client, client).await?;
-        if schemas.0.is_err() {
-            return Ok(Vec::new());
-        }
-        let found = client.env().timeout(LOOKUP_TIMEOUT, schemas.of_keys(topic)).await;
-        Ok(found.ok_or("the schema registry did not respond in time")??)
+    /// The schemas that the topic's keys may have. If the stored keys are serialized, every version must load, however
+    /// long that takes. Otherwise a registry that the user did not name causes only a warning.
+    async fn key_schemas(
+        &self,
+        client: &KafkaClient,
+        topic: &str,
+        sample: &KeySample,
+    ) -> Result<Vec<Arc<LoadedSchema>>, String> {
+        let loader = self.registry.schemas(&self.shared.client, client).await;
+        let patience = if sample.is_serialized() { Duration::MAX } else { LOOKUP_TIMEOUT };
+        let versions = match &loader {
+            Ok(SchemaLoader(Err(_))) => Ok(Vec::new()),
+            Ok(loader) => match client.env().timeout(patience, loader.of_keys(topic)).await {
+                Some(found) => found.map_err(String::from),
+                None => Err("the schema registry did not respond in time".into()),
+            },
+            Err(why) => Err(why.clone()),
+        };
+        let mut versions = match versions {
+            Err(why) if self.registry.registry_url.is_some() => return Err(why),
+            Err(why) if sample.is_serialized() => {
+                return Err(format!(
+                    "the keys in topic {topic} are serialized with a schema, which cannot be loaded: {why}. {USE_HEX}"
+                ));
+            }
+            Err(why) => {
+                warn(&format!(
+                    "cannot read the key schemas, so this job will miss keys serialized with a schema: {why}"
+                ));
+                Vec::new()
+            }
+            Ok(versions) => versions,
+        };
+        let loader = loader.unwrap_or_else(|why| SchemaLoader(Err(why)));
+        let added = sample.add_schemas(&mut versions, &loader, client.env(), topic).await;
+        added.map(|()| versions).map_err(|why| format!("{why}. {USE_HEX}"))
     }
 
     /// The keys, and the bytes that each version of the topic's key schema gives them.
@@ -165,23 +198,11 @@ impl EraseArgs {
         if self.hex {
             return Ok(forms);
         }
-        let mut versions = match self.key_schemas(client, topic).await {
-            Err(why) if self.registry.registry_url.is_none() => {
-                warn(&format!(
-                    "cannot read the key schemas, so this job will miss keys serialized with a schema: {why}"
-                ));
-                Vec::new()
-            }
-            versions => versions?,
-        };
+        let sample = KeySample::of_both_ends(client, topic, warn).await;
+        let may_read = sample.is_some();
         // A keys file may hold the bytes of serialized keys.
-        if !keys.iter().all(|key| key.starts_with(&[0])) {
-            let loader = self.registry.schemas(&self.shared.client, client).await;
-            let loader = loader.unwrap_or_else(|why| SchemaLoader(Err(why)));
-            let added = add_stored_key_schemas(&mut versions, &loader, client, topic).await;
-            added
-                .map_err(|why| format!("{why}. Nothing was changed. To specify the keys' bytes instead, use --hex"))?;
-        }
+        let sample = sample.filter(|_| !keys.iter().all(|key| key.starts_with(&[0]))).unwrap_or_default();
+        let versions = self.key_schemas(client, topic, &sample).await?;
         let (mut misfits, mut json_keys) = (0, JsonKeys::default());
         for key in keys.iter().filter(|_| !versions.is_empty()) {
             let (before, text) = (forms.len(), String::from_utf8_lossy(key));
@@ -197,8 +218,9 @@ impl EraseArgs {
                 counted(misfits, "key")
             ));
         }
-        match json_keys.spellings(client, topic).await {
+        match json_keys.spellings(client, topic, warn).await {
             Ok(spellings) => forms.extend(spellings),
+            Err(why) if may_read => return Err(format!("cannot search topic {topic} for JSON keys: {why}. {USE_HEX}")),
             Err(why) => warn(&format!(
                 "cannot read topic {topic}, so this job will miss JSON keys with different whitespace or field \
                  order: {why}"

@@ -14,8 +14,8 @@ use ottla_base::env::Env;
 use ottla_base::phrases::counted;
 use ottla_client::{KafkaClient, TopicInterest, Visible};
 use ottla_tools::records::{
-    Consumption, KeyForms, KeyLookup, LogPosition, RangePlan, RangeStart, RecordPrinter, RecordView, SchemaLoader,
-    StopRequest, add_stored_key_schemas,
+    Consumption, KeyForms, KeyLookup, KeySample, LogPosition, RangePlan, RangeStart, RecordPrinter, RecordView,
+    SchemaLoader, StopRequest,
 };
 
 const ABSENT: u8 = 3;
@@ -148,7 +148,8 @@ impl GetArgs {
         let advised = |why: String| format!("{why}. To search without schemas, use --raw");
         let versions = if schemas.0.is_ok() { schemas.of_keys(self.topic()).await } else { Ok(Vec::new()) };
         let mut versions = versions.map_err(|why| advised(why.into()))?;
-        add_stored_key_schemas(&mut versions, schemas, client, self.topic()).await.map_err(advised)?;
+        let sample = KeySample::of_both_ends(client, self.topic(), warn).await.unwrap_or_default();
+        sample.add_schemas(&mut versions, schemas, client.env(), self.topic()).await.map_err(advised)?;
         forms.json.add(&versions, self.key());
         for schema in &versions {
             let Some([stored, payload]) = schema.key_forms(self.key())? else { continue };

@@ -93,9 +93,9 @@ impl Consumption {
         warn: fn(&str),
     ) -> Result<ConsumeEnd, String> {
         plan.warn_of_hidden(client, warn).await?;
-        let (ranges, mut passes) = (plan.stored_ranges(client).await?, LatestPasses::new(KEYS_MAX));
+        let (mut ranges, mut passes) = (plan.stored_ranges(client).await?, LatestPasses::new(KEYS_MAX));
         while !passes.is_done() && !self.has_enough() {
-            let pass = Box::pin(passes.next(plan.reader_of(client, &ranges), warn));
+            let pass = Box::pin(passes.next(client, (plan, &mut ranges), warn));
             let (Some(positions), Some(printer)) = (self.stop.unless_made(pass).await, &mut self.printer) else {
                 return Ok(ConsumeEnd::Stopped);
             };

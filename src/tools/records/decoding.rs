@@ -18,7 +18,7 @@ use ottla_schemas::{Framed, JsonStyle, SchemaRef, SchemaType};
 /// Most schemas that are kept, and most different warnings.
 const KNOWN_MAX: usize = 1000;
 const WARNINGS_MAX: usize = 10;
-/// Every 64-bit number may look like another schema ID. After so many unknown ones, such data is taken as it is.
+/// Every 64-bit number may look like another schema ID. After so many wrong guesses, such data is taken as it is.
 const CHANCE_MISSES_MAX: usize = 20;
 /// A field that is missing from this many records, and was never seen, is reported without waiting for the end.
 const FIELD_MISSES_MAX: usize = 10_000;
@@ -183,7 +183,6 @@ impl RecordView {
         };
         let is_guess = is_new_guess(&framed);
         let schema = self.schema(record.topic, part, framed.schema);
-        self.chance_misses[part as usize] += usize::from(is_guess && schema.is_err());
         let json = &mut self.parts[part as usize].json;
         json.clear();
         let is_deliberate = framed.is_deliberate();
@@ -198,6 +197,7 @@ impl RecordView {
             Err(SchemaLoadFailure::Unusable(why)) if is_deliberate => DecodingState::Failed(why),
             _ => DecodingState::Plain,
         };
+        self.chance_misses[part as usize] += usize::from(is_guess && matches!(state, DecodingState::Plain));
         if let DecodingState::Failed(why) = &state
             && self.warned.len() < WARNINGS_MAX
             && self.warned.insert((part, framed.schema))

@@ -1,58 +1,88 @@
 //! A few of a topic's keys, which show how its producers serialize and partition them.
 
 use std::collections::BTreeSet;
-use std::ops::Range;
+use std::ops::ControlFlow;
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures_util::future::join;
+
 use super::filter::KeyOrValue;
-use super::ranges::{RangePlan, read_all};
+use super::ranges::{RangePlan, StoredRanges, read_all};
+use super::record::ShownRecord;
 use super::schema_loader::{LoadedSchema, SchemaLoader};
+use ottla_base::env::Env;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::{KafkaClient, Visible};
+use ottla_client::{KafkaClient, ReaderNews, Visible};
 use ottla_schemas::{Framed, SchemaRef};
 use ottla_security::acl::Operation;
 
 const SAMPLED_PARTITIONS: PartitionIndex = 8;
-const SAMPLED_OFFSETS: Offset = 16;
+const SAMPLED_RECORDS: usize = 16;
 /// For reading the sample, and for loading each schema.
 const TIMEOUT: Duration = Duration::from_secs(15);
 
 /// Keys with their partitions.
 #[derive(Default)]
-pub(super) struct KeySample(pub BTreeSet<(Vec<u8>, PartitionIndex)>);
-
-/// Adds the schemas that a sample of the stored keys names and `schemas` lacks. They may belong to another subject, as
-/// in a copied topic. Fails if most keys have a schema, and one cannot be loaded. Needs Read, or adds nothing.
-pub async fn add_stored_key_schemas(
-    schemas: &mut Vec<Arc<LoadedSchema>>,
-    loader: &SchemaLoader,
-    client: &KafkaClient,
-    topic: &str,
-) -> Result<(), String> {
-    let sample = client.env().timeout(TIMEOUT, Box::pin(KeySample::of_both_ends(client, topic))).await;
-    let (sample, subject) = (sample.flatten().unwrap_or_default(), KeyOrValue::Key.subject(topic));
-    let mut ids: BTreeSet<SchemaRef> = sample.schema_ids().collect();
-    ids.retain(|id| schemas.iter().all(|schema| schema.id != *id));
-    for id in ids {
-        let loaded = client.env().timeout(TIMEOUT, loader.named(id, &subject)).await;
-        match loaded.map_or(Err("the schema registry did not respond in time".into()), |it| it.map_err(String::from)) {
-            Ok(schema) => schemas.push(schema),
-            Err(why) if sample.is_serialized() => {
-                return Err(format!(
-                    "the keys in topic {topic} are serialized with schema {id}, which cannot be loaded: {why}"
-                ));
-            }
-            // Other binary keys can look as if they had a schema ID.
-            Err(_) => break,
-        }
-    }
-    Ok(())
-}
+pub struct KeySample(pub(super) BTreeSet<(Vec<u8>, PartitionIndex)>);
 
 impl KeySample {
-    pub async fn newest(client: &KafkaClient, topic: &str, count: PartitionIndex) -> Result<KeySample, String> {
-        KeySample::read(client, topic, count, |log| log.start.max(log.end - SAMPLED_OFFSETS)..log.end).await
+    /// The oldest and the newest keys. `None` if the client may not read the topic. `warn` is told of a failed read.
+    pub async fn of_both_ends(client: &KafkaClient, topic: &str, warn: fn(&str)) -> Option<KeySample> {
+        let found = client.describe_topics(Some(&[topic]), true).await.ok()?.pop()?;
+        let count = found.operations.contains(&Operation::Read).then_some(found.partitions.len() as PartitionIndex)?;
+        let (newest, oldest) = join(
+            client.env().timeout(TIMEOUT, Box::pin(KeySample::newest(client, topic, count))),
+            client.env().timeout(TIMEOUT, Box::pin(KeySample::oldest(client, topic, count))),
+        )
+        .await;
+        let mut sample = KeySample::default();
+        for (end, read) in [("newest", newest), ("oldest", oldest)] {
+            match read.unwrap_or_else(|| Err("timed out".into())) {
+                Ok(part) => sample.0.extend(part.0),
+                Err(why) => warn(&format!(
+                    "cannot read the {end} keys of topic {topic}, so keys whose schema is not registered under \
+                     subject {topic}-key may be missed: {why}"
+                )),
+            }
+        }
+        Some(sample)
+    }
+
+    /// Adds the schemas that the keys name and `schemas` lacks. They may belong to another subject, as in a copied
+    /// topic. Fails if most keys have a schema, and one cannot be loaded.
+    pub async fn add_schemas(
+        &self,
+        schemas: &mut Vec<Arc<LoadedSchema>>,
+        loader: &SchemaLoader,
+        env: &Env,
+        topic: &str,
+    ) -> Result<(), String> {
+        let (mut ids, subject) = (BTreeSet::from_iter(self.schema_ids()), KeyOrValue::Key.subject(topic));
+        ids.retain(|id| schemas.iter().all(|schema| schema.id != *id));
+        for id in ids {
+            let loaded = env.timeout(TIMEOUT, loader.named(id, &subject)).await;
+            let late = || Err("the schema registry did not respond in time".into());
+            match loaded.map_or_else(late, |it| it.map_err(String::from)) {
+                Ok(schema) => schemas.push(schema),
+                Err(why) if self.is_serialized() => {
+                    return Err(format!(
+                        "the keys in topic {topic} are serialized with schema {id}, which cannot be loaded: {why}"
+                    ));
+                }
+                // Other binary keys can look as if they had a schema ID.
+                Err(_) => break,
+            }
+        }
+        Ok(())
+    }
+
+    pub(super) async fn newest(client: &KafkaClient, topic: &str, count: PartitionIndex) -> Result<KeySample, String> {
+        let (plan, mut ranges) = sampled_ranges(client, topic, count).await?;
+        ranges.values_mut().for_each(|range| range.start = range.start.max(range.end - SAMPLED_RECORDS as Offset));
+        let mut sample = KeySample::default();
+        read_all(plan.reader_of(client, &ranges), |_| (), |_, record| sample.add(record.key, record.partition)).await?;
+        Ok(sample)
     }
 
     /// True if most keys start with a schema ID.
@@ -65,27 +95,39 @@ impl KeySample {
         framed.filter(Framed::is_deliberate).map(|framed| framed.schema)
     }
 
-    async fn of_both_ends(client: &KafkaClient, topic: &str) -> Option<KeySample> {
-        let found = client.describe_topics(Some(&[topic]), true).await.ok()?.pop()?;
-        let count = found.operations.contains(&Operation::Read).then_some(found.partitions.len() as PartitionIndex)?;
-        let mut sample = KeySample::newest(client, topic, count).await.ok()?;
-        let oldest = KeySample::read(client, topic, count, |log| log.start..log.end.min(log.start + SAMPLED_OFFSETS));
-        sample.0.extend(oldest.await.unwrap_or_default().0);
-        Some(sample)
+    /// Compaction leaves the first offsets without records, so this takes the first records that each fetch returns.
+    async fn oldest(client: &KafkaClient, topic: &str, count: PartitionIndex) -> Result<KeySample, String> {
+        let ((plan, ranges), mut sample) = (sampled_ranges(client, topic, count).await?, KeySample::default());
+        for range in ranges {
+            let (mut reader, mut taken) = (plan.reader_of(client, &[range].into()), 0);
+            while taken < SAMPLED_RECORDS
+                && let Some(news) = reader.news().await?
+            {
+                let ReaderNews::Records(runs) = news else { continue };
+                for run in runs {
+                    run.visit(|batch, record| {
+                        let record = ShownRecord::new(topic, run.source.partition, batch, record);
+                        sample.add(record.key, record.partition);
+                        taken += 1;
+                        if taken < SAMPLED_RECORDS { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
+                    })?;
+                }
+            }
+        }
+        Ok(sample)
     }
 
-    async fn read(
-        client: &KafkaClient,
-        topic: &str,
-        count: PartitionIndex,
-        part_of: fn(&Range<Offset>) -> Range<Offset>,
-    ) -> Result<KeySample, String> {
-        let plan = RangePlan::stored(topic, &Vec::from_iter(0..count.min(SAMPLED_PARTITIONS)), Visible::Everything);
-        let mut ranges = plan.stored_ranges(client).await?;
-        ranges.values_mut().for_each(|range| *range = part_of(range));
-        let (reader, mut keys) = (plan.reader_of(client, &ranges), BTreeSet::new());
-        read_all(reader, |_| (), |_, record| keys.extend(record.key.map(|key| (key.to_vec(), record.partition))))
-            .await?;
-        Ok(KeySample(keys))
+    fn add(&mut self, key: Option<&[u8]>, partition: PartitionIndex) {
+        self.0.extend(key.map(|key| (key.to_vec(), partition)));
     }
+}
+
+async fn sampled_ranges(
+    client: &KafkaClient,
+    topic: &str,
+    count: PartitionIndex,
+) -> Result<(RangePlan, StoredRanges), String> {
+    let plan = RangePlan::stored(topic, &Vec::from_iter(0..count.min(SAMPLED_PARTITIONS)), Visible::Everything);
+    let ranges = plan.stored_ranges(client).await?;
+    Ok((plan, ranges))
 }

@@ -5,10 +5,10 @@ use std::collections::{BTreeSet, HashMap};
 use std::hash::{BuildHasher, RandomState};
 use std::ops::RangeInclusive;
 
-use super::ranges::read_all;
+use super::ranges::{RangePlan, StoredRanges, read_all};
 use super::record::ShownRecord;
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
-use ottla_client::TopicReader;
+use ottla_client::KafkaClient;
 use ottla_schemas::{Framed, SchemaRef};
 
 /// The table of one pass then takes about 100 MB.
@@ -69,12 +69,23 @@ impl LatestPasses {
         self.waiting.is_empty()
     }
 
-    /// Reads all of `reader`, and returns the sorted positions of the newest records of some more keys. Keys whose
-    /// newest record is a tombstone are omitted.
-    pub async fn next(&mut self, reader: TopicReader, warn: fn(&str)) -> Result<Vec<(PartitionIndex, Offset)>, String> {
-        let has_warned = self.key_schemas.len() > 1;
+    /// Reads `ranges`, extends them by what was written meanwhile, and returns the sorted positions of the newest
+    /// records of some more keys. Keys whose newest record is a tombstone are omitted.
+    pub async fn next(
+        &mut self,
+        client: &KafkaClient,
+        (plan, ranges): (&RangePlan, &mut StoredRanges),
+        warn: fn(&str),
+    ) -> Result<Vec<(PartitionIndex, Offset)>, String> {
+        let (has_warned, is_first) = (self.key_schemas.len() > 1, self.waiting.first() == Some(&(0..=u64::MAX)));
         let Some(mut pass) = self.begin() else { return Ok(Vec::new()) };
-        read_all(reader, warn, |_, record| pass.note(record)).await?;
+        read_all(plan.reader_of(client, ranges), warn, |_, record| pass.note(record)).await?;
+        let added = plan.extend(client, ranges).await?;
+        read_all(plan.reader_of(client, &added), warn, |_, record| pass.note(record)).await?;
+        if is_first && !pass.passes.waiting.is_empty() {
+            let reads = 2u64 << pass.passes.waiting.len();
+            warn(&format!("the topic has too many keys to hold in memory, so it will be read about {reads} times"));
+        }
         if pass.passes.key_schemas.len() > 1 && !has_warned {
             warn(
                 "the keys seem to use several schemas. --latest compares their bytes, so a key may appear once for \

@@ -8,11 +8,12 @@ use std::sync::Arc;
 use super::filter::KeyOrValue;
 use super::latest::NewestRecord;
 use super::partitioner::Partitioner;
-use super::ranges::{RangePlan, read_all};
+use super::position::LogPosition;
+use super::ranges::{RangePlan, RangeStart, StoredRanges, read_all};
 use super::record::ShownRecord;
 use super::schema_loader::LoadedSchema;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_client::{KafkaClient, PartitionName, ReadRange, TopicReader, Visible};
+use ottla_client::{KafkaClient, PartitionName, Visible};
 use ottla_schemas::json::Json;
 use ottla_schemas::{Framed, SchemaType};
 
@@ -60,9 +61,9 @@ impl KeyLookup {
             searches_all || !key.json.0.is_empty() || Partitioner::ALL.iter().any(chooses)
         };
         let (mut searched, others): (Vec<_>, Vec<_>) = (0..partition_count).partition(is_likely);
-        let mut newest = search(client, topic, key, &searched, None).await?;
+        let mut newest = search(client, (topic, &searched), key, None, warn).await?;
         if newest.is_none_or(|record| record.is_tombstone) && !others.is_empty() {
-            newest = search(client, topic, key, &others, newest).await?;
+            newest = search(client, (topic, &others), key, newest, warn).await?;
             searched = (0..partition_count).collect();
         }
         RangePlan::stored(topic, &searched, Visible::Committed).warn_of_hidden(client, warn).await?;
@@ -94,7 +95,12 @@ impl JsonKeys {
     }
 
     /// Reads the whole topic, and returns the bytes with which it stores these keys.
-    pub async fn spellings(&self, client: &KafkaClient, topic: &str) -> Result<BTreeSet<Vec<u8>>, String> {
+    pub async fn spellings(
+        &self,
+        client: &KafkaClient,
+        topic: &str,
+        warn: fn(&str),
+    ) -> Result<BTreeSet<Vec<u8>>, String> {
         let mut found = BTreeSet::new();
         if self.0.is_empty() {
             return Ok(found);
@@ -104,7 +110,7 @@ impl JsonKeys {
         let keep = |_: &PartitionName, record: &ShownRecord<'_>| {
             found.extend(record.key.filter(|_| self.matches(record)).map(<[u8]>::to_vec));
         };
-        read_all(reader, |_| (), keep).await?;
+        read_all(reader, warn, keep).await?;
         Ok(found)
     }
 
@@ -137,31 +143,45 @@ fn canonical(text: &str) -> Option<String> {
 /// Returns the newest of `known` and the last match in each of the partitions.
 async fn search(
     client: &KafkaClient,
-    topic: &str,
+    (topic, partitions): (&str, &[PartitionIndex]),
     key: &KeyForms,
-    partitions: &[PartitionIndex],
     known: Option<NewestRecord>,
+    warn: fn(&str),
 ) -> Result<Option<NewestRecord>, String> {
     let plan = RangePlan::stored(topic, partitions, Visible::Committed);
-    let (mut unread, mut window, mut last) = (plan.stored_ranges(client).await?, FIRST_WINDOW, BTreeMap::new());
-    while !unread.is_empty() {
-        let mut windows = BTreeMap::new();
-        for (name, range) in &mut unread {
-            let next = range.end.saturating_sub(window).max(range.start);
-            windows.insert(name.clone(), ReadRange { next, end: Some(std::mem::replace(&mut range.end, next)) });
-        }
-        let reader = TopicReader::new(client, Visible::Committed, windows, None);
+    let last_matches = async |ranges: &StoredRanges| {
+        let mut last = BTreeMap::new();
         let keep = |_: &PartitionName, record: &ShownRecord<'_>| {
             if key.matches(record) {
                 last.insert(record.partition, NewestRecord::of(record));
             }
         };
-        read_all(reader, |_| (), keep).await?;
+        read_all(plan.reader_of(client, ranges), warn, keep).await.map(|()| last)
+    };
+    let newest_of = |last: &BTreeMap<_, NewestRecord>| {
+        last.values().copied().chain(known).reduce(|one, other| if other.is_newer_than(&one) { other } else { one })
+    };
+    let mut all = plan.stored_ranges(client).await?;
+    let (mut unread, mut window, mut last) = (all.clone(), FIRST_WINDOW, BTreeMap::new());
+    while !unread.is_empty() {
+        let mut windows = StoredRanges::new();
+        for (name, range) in &mut unread {
+            let start = range.end.saturating_sub(window).max(range.start);
+            windows.insert(name.clone(), start..std::mem::replace(&mut range.end, start));
+        }
+        last.extend(last_matches(&windows).await?);
         unread.retain(|name, range| !range.is_empty() && !last.contains_key(&name.partition));
+        // Only a record that is at least as new as the best so far can replace it.
+        if let Some(newest) = newest_of(&last).filter(|newest| newest.timestamp_ms >= 0 && !unread.is_empty()) {
+            let from = RangeStart::At(LogPosition::Time(newest.timestamp_ms));
+            let newer = RangePlan { from, ..plan.clone() }.stored_ranges(client).await?;
+            unread.retain(|name, range| {
+                range.start = newer.get(name).map_or(range.end, |newer| newer.start.max(range.start));
+                !range.is_empty()
+            });
+        }
         window = window.saturating_mul(4);
     }
-    Ok(last
-        .into_values()
-        .chain(known)
-        .reduce(|newest, other| if other.is_newer_than(&newest) { other } else { newest }))
+    last.extend(last_matches(&plan.extend(client, &mut all).await?).await?);
+    Ok(newest_of(&last))
 }

@@ -39,7 +39,7 @@ pub use input_checks::InputChecks;
 pub use input_lines::{InputLines, LineRules};
 pub use json_line::{write_decoded_line, write_json_line};
 pub use kafka_lines::{KafkaLineReader, kafka_layout, take_switch};
-pub use key_sample::add_stored_key_schemas;
+pub use key_sample::KeySample;
 pub use layout::{LineLayout, PrintedColumn};
 pub use line_format::{LineFormat, LineMeaning};
 pub use lookup::{JsonKeys, KeyForms, KeyLookup};

@@ -73,6 +73,19 @@ impl RangePlan {
         Ok(ranges)
     }
 
+    /// Moves the ends of `ranges` to the present, if the plan reads to the end, and returns what that adds. During a
+    /// long read, compaction can remove a key's record for the sake of one that lies beyond the old end.
+    pub(super) async fn extend(&self, client: &KafkaClient, ranges: &mut StoredRanges) -> Result<StoredRanges, String> {
+        let mut added = StoredRanges::new();
+        if self.until == Some(LogPosition::End) {
+            let ends = self.offsets_at(client, ranges.keys(), END).await?;
+            for (name, range) in ranges.iter_mut().filter(|(name, range)| ends[*name] > range.end) {
+                added.insert(name.clone(), std::mem::replace(&mut range.end, ends[name])..ends[name]);
+            }
+        }
+        Ok(added)
+    }
+
     /// Warns if an open transaction hides records from a plan that reads committed records to the end.
     pub(super) async fn warn_of_hidden(&self, client: &KafkaClient, warn: fn(&str)) -> Result<(), String> {
         if !matches!(self.visible, Visible::Committed) || self.until != Some(LogPosition::End) {
