@@ -135,6 +135,14 @@ impl PartDecoder {
         };
         let mut json = String::new();
         match schema.map(|schema| (worker.decode_as(style, &schema, &framed, &mut json), schema)) {
+            // A 64-bit number can look like the ID of another topic's schema.
+            Ok((decoded, schema))
+                if !is_meant
+                    && schema.subject != part.subject(&self.topic)
+                    && (decoded.is_err() || has_unread_bytes(stored, &schema, worker)) =>
+            {
+                plain(None)
+            }
             Ok((Ok(indexes), schema)) => {
                 let parsed = (schema.schema_type == SchemaType::Protobuf).then(|| worker.parsed(&schema).ok());
                 let message = parsed.flatten().and_then(|parsed| parsed.record_name(&indexes));
@@ -156,4 +164,11 @@ impl PartDecoder {
         let look_up = || schemas.schema(named, &part.subject(&self.topic)).map(Arc::new);
         known.entry((part, named)).or_insert_with(look_up).clone()
     }
+}
+
+/// True if the data is still a valid Avro value without its last byte. A reader ignores the bytes behind a value.
+fn has_unread_bytes(stored: &[u8], schema: &FoundSchema, worker: &mut SchemaWorker) -> bool {
+    let shorter = stored.split_last().and_then(|(_, rest)| Framed::parse(rest, None).ok());
+    schema.schema_type == SchemaType::Avro
+        && shorter.is_some_and(|framed| worker.decode(schema, &framed, &mut String::new()).is_ok())
 }

@@ -13,10 +13,10 @@ use tokio::time::Instant;
 use super::filter::RecordFilter;
 use super::merge::offset_count;
 use super::scan::{RecordScan, RecordSieve, ScanLimits, filter_of};
-use super::selection::{RecordSelection, chosen_link, partition_count, within};
+use super::selection::{MERGED_MAX, RecordSelection, chosen_link, partition_count, within};
 use super::table::{RecordRow, gaps, make_row, record_rows, record_table, table_width};
 use super::window::ScanOrder;
-use crate::kit::parts::{Tone, badge, banner, name};
+use crate::kit::parts::{Tone, badge, banner};
 use crate::kit::{PageAnswer, PageFailure, PageOutcome, PageUpdate, Visit};
 use crate::pages::topics::topic_page;
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -36,6 +36,8 @@ struct LiveView {
     filter: Option<RecordFilter>,
     /// Where each partition ended at the last look.
     ends: BTreeMap<PartitionIndex, Offset>,
+    /// Set if the view covers one partition, because the user chose it or the topic has too many.
+    only_partition: Option<PartitionIndex>,
     shown: usize,
     skipped: u64,
     /// What the page says of missing records.
@@ -47,7 +49,18 @@ struct LiveView {
 pub(super) async fn show(visit: Visit) -> PageOutcome {
     let ((client, _permit), filter) = (visit.reader()?, filter_of(&visit)?);
     let (ends, gaps, began) = (BTreeMap::new(), html! {}, client.env().now());
-    let mut view = LiveView { visit: visit.clone(), client, filter, ends, shown: 0, skipped: 0, gaps, began, _permit };
+    let mut view = LiveView {
+        visit: visit.clone(),
+        client,
+        filter,
+        ends,
+        only_partition: None,
+        shown: 0,
+        skipped: 0,
+        gaps,
+        began,
+        _permit,
+    };
     if visit.wants_updates {
         let looks = stream::unfold(Some(Box::new(view)), |view| async {
             let mut view = view?;
@@ -118,6 +131,7 @@ impl LiveView {
         let (visit, topic) = (&self.visit, &*self.visit.parameters[0]);
         let count = partition_count(&self.client, topic).await?;
         let mut selection = RecordSelection::of(visit, &self.client, count).await?;
+        self.only_partition = (count > MERGED_MAX || !visit.text("partition").is_empty()).then_some(selection.first);
         for ((partition, range), stored) in selection.ranges.iter_mut().zip(selection.stored.values()) {
             *range = within(self.ends.get(partition).copied().unwrap_or(range.start)..range.end, stored);
         }
@@ -134,10 +148,9 @@ impl LiveView {
     }
 
     fn tally(&self) -> Markup {
-        let partition = self.visit.text("partition");
         html! {
             @if self.shown == 0 { "No new records" } @else { (counted(self.shown, "new record")) }
-            @if !partition.is_empty() { " in partition " (name(partition)) }
+            @if let Some(partition) = self.only_partition { " in partition " (partition) }
             @if self.filter.is_some() { " matching the search" }
             @if self.skipped > 0 { ", " (grouped(self.skipped)) " skipped" }
             "."

@@ -31,7 +31,7 @@ const END: i64 = -1;
 #[derive(Default)]
 pub(super) struct RecordSelection {
     /// The partition that the places in a link begin with.
-    first: PartitionIndex,
+    pub first: PartitionIndex,
     /// All that the partitions hold.
     pub stored: OffsetRanges,
     /// What the person has chosen.
