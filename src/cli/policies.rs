@@ -8,6 +8,7 @@ use serde_json::{Map, Value, json};
 use super::client::{ClientArgs, run_command};
 use super::output::{confirm, print_json, print_table};
 use super::policy_rules::{PolicyRuleArgs, unset};
+use super::streaming::warn;
 use super::{print_error, print_line};
 use ottla_base::phrases::{counted, printable};
 use ottla_client::KafkaClient;
@@ -263,10 +264,10 @@ async fn store(
 ) -> Result<TopicPolicies, String> {
     let next = TopicPolicies::parse(&json!(definitions).to_string())?;
     if !current.replace(client, &next).await? {
-        print_error("ottla: warning: the change is stored, but not every broker shows it yet.");
+        warn("the change is stored, but not every broker shows it yet");
     }
     if current.has_static_value {
-        print_error(&format!("ottla: warning: the stored policies override the brokers' static {TOPIC_POLICIES}."));
+        warn(&format!("the stored policies override the brokers' static {TOPIC_POLICIES}"));
     }
     Ok(next)
 }

@@ -74,9 +74,6 @@ impl ActivePolicies {
 
     /// Rejects deleting a protected topic, or records from it. The schema registry's topic can be protected too.
     pub fn check_deletion(&self, topic: &str) -> Result<(), ApiError> {
-        if ottla_base::ids::internal_topics::is_internal(topic) {
-            return Ok(());
-        }
         let Some(policy) = self.parsed()?.protecting(topic) else { return Ok(()) };
         Err(policy_violation(&format!(
             "Topic {topic} has deletion protection from policy {}. To delete the topic or its records, first exclude \

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use crate::access::becomes_visible;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{BrokerId, JOB_ARCHIVE_TOPIC, internal_topics};
+use ottla_base::ids::BrokerId;
 use ottla_client::{
     ClientError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, KafkaClient, RetryPolicy,
     TopicDescription,
@@ -62,12 +62,16 @@ impl ClusterPolicies {
         found.ok_or_else(|| format!("policy {name} does not exist; see `ottla policies list`"))
     }
 
-    /// The policies that apply to a topic. None applies to an internal topic.
+    /// The policies that apply to a topic. The schema registry's topic is subject only to deletion protection.
     pub fn applying_to(&self, topic: &str) -> Vec<&TopicPolicy> {
+        let mut matching = self.policies.matching(topic);
+        matching.retain(|policy| policy.has_deletion_protection || !self.is_registry(topic));
+        matching
+    }
+
+    fn is_registry(&self, topic: &str) -> bool {
         let default = broker_row(REGISTRY_TOPIC).and_then(|row| row.default);
-        let registry = self.broker.get(REGISTRY_TOPIC).map(String::as_str).or(default);
-        let is_internal = internal_topics::is_internal(topic) || topic == JOB_ARCHIVE_TOPIC || registry == Some(topic);
-        if is_internal { Vec::new() } else { self.policies.matching(topic) }
+        self.broker.get(REGISTRY_TOPIC).map(String::as_str).or(default) == Some(topic)
     }
 
     /// Replaces all policies with `next`. Returns false if a broker does not show them within a few seconds.
@@ -92,6 +96,7 @@ impl ClusterPolicies {
     pub async fn audit(&self, client: &KafkaClient, only: Option<&str>) -> Result<PolicyAudit, String> {
         let is_selected = |policy: &str| only.is_none_or(|name| name == policy);
         let mut topics = client.describe_topics(None, false).await?;
+        topics.retain(|topic| !self.is_registry(&topic.name));
         topics.retain(|topic| self.applying_to(&topic.name).iter().any(|policy| is_selected(&policy.name)));
         let resources: Vec<_> = topics.iter().map(|topic| ConfigResource::Topic(topic.name.clone())).collect();
         let described = client.describe_many_configs(&resources).await?;

@@ -11,6 +11,7 @@ mod tests;
 use self::rules::PolicyRule;
 use super::java_pattern::JavaPattern;
 use super::layers::{Config, later_settings};
+use ottla_base::ids::{JOB_ARCHIVE_TOPIC, internal_topics};
 
 pub use self::rules::{PARTITIONS, REPLICATION_FACTOR, TopicOutline};
 
@@ -56,7 +57,7 @@ impl TopicPolicies {
         &self.0
     }
 
-    /// The policies that apply to a topic. The caller exempts internal topics.
+    /// The policies that apply to a topic. For the schema registry's topic, callers apply only deletion protection.
     pub fn matching(&self, topic: &str) -> Vec<&TopicPolicy> {
         self.0.iter().filter(|policy| policy.applies_to(topic)).collect()
     }
@@ -87,9 +88,10 @@ impl TopicPolicies {
 }
 
 impl TopicPolicy {
-    /// A pattern that cannot be evaluated within the engine's limits never exempts a topic.
+    /// False for internal topics. A pattern that cannot be evaluated within the engine's limits never exempts a topic.
     pub fn applies_to(&self, topic: &str) -> bool {
-        self.topics.iter().any(|(_, pattern)| pattern.matches(topic) != Some(false))
+        !(internal_topics::is_internal(topic) || topic == JOB_ARCHIVE_TOPIC)
+            && self.topics.iter().any(|(_, pattern)| pattern.matches(topic) != Some(false))
             && !self.exclude.iter().any(|(_, pattern)| pattern.matches(topic) == Some(true))
     }
 
