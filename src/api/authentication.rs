@@ -33,6 +33,8 @@ use crate::translate::text;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_broker::facts::refusals::NO_API;
+use ottla_broker::facts::remedies::clipped;
+use ottla_broker::logins::failed_login_lines;
 use ottla_broker::principal::Principal;
 use ottla_security::kerberos::{GSSAPI, KerberosExchange, KerberosStep};
 use ottla_security::listeners::{EnabledMechanism, kerberos_acceptor, kerberos_exchange};
@@ -43,6 +45,8 @@ use ottla_wire::reply::{Response, ResponseTo};
 use ottla_wire::{header, refusal};
 
 const METADATA: i16 = 3;
+/// The reason for a rejection may quote the client.
+const REASON_BYTES_MAX: usize = 1000;
 const SASL_AUTHENTICATE: i16 = 36;
 /// The tag and the form of the length of a GSS-API token. Like Kafka 4, Ottla requires a handshake before it.
 const GSS_TOKEN_START: &[u8] = b"\x60\x82";
@@ -89,7 +93,10 @@ impl LoggingIn<'_> {
     fn refuse(&self, why: &str) -> DispatchOutcome {
         let Connection { id, peer, listener, .. } = &**self.connection;
         self.services.logins.failures.note(listener);
-        tracing::info!(connection = id, %peer, "connection closed: authentication failed: {why}");
+        let why = &clipped(why, REASON_BYTES_MAX);
+        if let Some(left_out) = failed_login_lines(&self.services.logins.failures).admit(self.env().now()) {
+            tracing::info!(connection = id, %peer, left_out, "connection closed: authentication failed: {why}");
+        }
         // Bytes that are no request may be a bare token.
         let (client_id, api) = match admit(&self.frame, self.connection.controller) {
             Ok(Admitted::Call { api, request, .. }) => (request.client_id, api.name),
@@ -118,16 +125,13 @@ impl LoggingIn<'_> {
 
     /// Answers after a pause and closes the connection, so that a client cannot try passwords quickly.
     fn answer_and_close(&self, why: &str, response: Option<Response>) -> DispatchOutcome {
-        let outcome = self.refuse(why);
+        self.refuse(why);
         let delay_ms = self.services.config.load().broker().connection_failed_authentication_delay_ms;
         let (env, delay) = (self.env().clone(), Duration::from_millis(u64::try_from(delay_ms).unwrap_or(0)));
-        match response {
-            None => outcome,
-            Some(response) => DispatchOutcome::Last(Box::pin(async move {
-                env.sleep(delay).await;
-                Some(response)
-            })),
-        }
+        DispatchOutcome::Last(Box::pin(async move {
+            env.sleep(delay).await;
+            response
+        }))
     }
 
     fn context(&self, admitted: Result<Admitted, String>, frame: &Bytes) -> Result<(Context, Bytes), DispatchOutcome> {

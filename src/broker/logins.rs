@@ -13,6 +13,8 @@ use ottla_security::listeners::{SecuritySettings, kerberos_acceptor};
 
 /// The shortest time between two warnings about nodes that are not authorized.
 const REFUSED_NODES_PERIOD: Duration = Duration::from_secs(60);
+/// Per second.
+const FAILURES_LOGGED_MAX: i32 = 100;
 
 /// The state that all authentications on a broker share.
 pub struct LoginState {
@@ -46,12 +48,18 @@ impl LoginState {
 }
 
 /// Connections whose login by SASL failed, by listener.
-pub struct FailedLogins(BTreeMap<String, AtomicU64>);
+pub struct FailedLogins(BTreeMap<String, AtomicU64>, AuditLimit);
+
+/// The rate limit of the log lines about failed logins.
+pub fn failed_login_lines(failures: &FailedLogins) -> &AuditLimit {
+    &failures.1
+}
 
 impl FailedLogins {
     /// No failure yet on these listeners.
     pub fn new<'a>(listeners: impl Iterator<Item = &'a String>) -> FailedLogins {
-        FailedLogins(listeners.map(|listener| (listener.clone(), AtomicU64::new(0))).collect())
+        let counts = listeners.map(|listener| (listener.clone(), AtomicU64::new(0)));
+        FailedLogins(counts.collect(), AuditLimit::new(FAILURES_LOGGED_MAX))
     }
 
     /// Counts one failure.

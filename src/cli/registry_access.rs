@@ -20,9 +20,9 @@ use ottla_client::{ConfigResource, KafkaClient};
 use ottla_config::{HttpAddress, JavaOptions};
 use ottla_security::Secret;
 use ottla_security::acl::Operation;
-use ottla_security::web_access::WebAccess;
+use ottla_security::web_access::{WebAccess, basic_login};
 use ottla_tools::records::SchemaLoader;
-use ottla_tools::remote_registry::{RemoteRegistry, basic_login, bearer_login};
+use ottla_tools::remote_registry::{RemoteRegistry, bearer_login};
 
 pub(super) const LOCAL_REGISTRY: &str = "http://localhost:8081";
 const URL_KEY: &str = "schema.registry.url";

@@ -14,8 +14,9 @@ use futures_util::FutureExt;
 
 use super::proxy_header::read_proxy_header;
 use super::slots::ConnectionSlot;
+use super::state::{BoundListener, ConnectionRate, NetworkPhase, NetworkState};
 use super::stats::ListenerStats;
-use super::{BoundListener, ConnectionRate, NetworkPhase, NetworkState, bursts, connection, opening};
+use super::{bursts, connection, opening};
 use ottla_api::authentication::SaslSession;
 use ottla_api::context::Connection;
 use ottla_base::env::{Duplex, Listener};
@@ -136,7 +137,7 @@ impl Acceptor {
             self.bound.name,
             proxy.ip().to_canonical()
         );
-        if let Some(left_out) = self.shared.failed_handshakes.admit(self.shared.env.now()) {
+        if let Some(left_out) = self.shared.rejection_lines.admit(self.shared.env.now()) {
             tracing::info!(peer = %proxy, left_out, "connection closed: {reason}");
         }
         self.shared.refusals.note_connection(proxy.ip().to_canonical(), "WRONG_PROTOCOL", || reason);
@@ -153,10 +154,12 @@ impl Acceptor {
         let Some(slot) = self.shared.slots.take(&self.bound.name, address, limit) else {
             self.stats.refused.add(1);
             let listener = &*self.bound.name;
-            tracing::info!(
-                listener, %peer, limit,
-                "connection rejected: address already has the configured maximum number of connections"
-            );
+            if let Some(left_out) = self.shared.rejection_lines.admit(self.shared.env.now()) {
+                tracing::info!(
+                    listener, %peer, limit, left_out,
+                    "connection rejected: address already has the configured maximum number of connections"
+                );
+            }
             let reason = || format!("Address {address} reached the max.connections.per.ip limit of {limit}");
             self.shared.refusals.note_connection(address, "TOO_MANY_CONNECTIONS", reason);
             return;

@@ -21,13 +21,14 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::budget::Charge;
+use super::limits::NetworkLimits;
 use super::opening::LOGIN_TIMEOUT;
 use super::rare_event::rare;
 use super::replies::{PendingReply, PendingResponse, ReplyQueue};
 use super::slots::LastUse;
+use super::state::{NetworkPhase, NetworkState};
 use super::stats::ListenerStats;
 use super::stream::SharedStream;
-use super::{NetworkLimits, NetworkPhase, NetworkState};
 use ottla_api::context::{Connection, take_retained_bytes};
 use ottla_api::dispatch::DispatchOutcome;
 use ottla_base::env::{Duplex, ReusedTimer, deferring};
@@ -195,7 +196,8 @@ impl RequestReader<'_> {
         }
         self.is_open = self.is_open || self.connection.is_open();
         let mut deadline = (!self.is_open).then(|| self.accepted + LOGIN_TIMEOUT);
-        let frame_bytes_max = if self.is_open { frame_bytes_max } else { login_bytes_max };
+        // A connection that re-authenticates has the smaller limit again.
+        let frame_bytes_max = if self.connection.is_open() { frame_bytes_max } else { login_bytes_max };
         loop {
             match self.buffer.take(frame_bytes_max) {
                 Ok(Some(frame)) => {
@@ -208,7 +210,9 @@ impl RequestReader<'_> {
                     let Connection { id, peer, .. } = &**self.connection;
                     let why = ottla_config::unexpected_proxy_header(&refused.size.to_be_bytes());
                     let why = why.unwrap_or_else(|| refused.to_string());
-                    tracing::info!(connection = id, %peer, "connection closed: {why}");
+                    if let Some(left_out) = self.shared.rejection_lines.admit(self.shared.env.now()) {
+                        tracing::info!(connection = id, %peer, left_out, "connection closed: {why}");
+                    }
                     let (refusals, api_key) = (&self.shared.refusals, self.buffer.api_key());
                     self.connection.note_refused_frame(refusals, refused.size, frame_bytes_max, api_key);
                     return Err(ReadEnd::Done);

@@ -11,7 +11,7 @@
 //! Main modules:
 //! * `connection` reads frames and writes responses in request order.
 //! * `acceptor` accepts connections, and `proxy_header` reads the PROXY protocol.
-//! * `opening` performs the TLS handshake.
+//! * `opening` performs the TLS handshake, within the limit of `handshake_turns`.
 //! * `limits`, `slots` and `budget` limit the number of connections and the memory of in-flight requests.
 //!
 //! Invariants:
@@ -24,12 +24,14 @@ mod acceptor;
 mod budget;
 mod bursts;
 mod connection;
+mod handshake_turns;
 mod limits;
 mod opening;
 mod proxy_header;
 mod rare_event;
 mod replies;
 mod slots;
+mod state;
 mod stats;
 mod stream;
 #[cfg(test)]
@@ -43,28 +45,25 @@ use std::sync::atomic::{AtomicU64, AtomicUsize};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
-use bytes::Bytes;
-use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::Instant;
 
+use acceptor::Acceptor;
 use budget::Budget;
-use ottla_api::context::{Connection, Services};
-use ottla_api::dispatch::{self, DispatchOutcome};
-use ottla_base::env::{BoxFuture, Env, Listener, spawn_vital};
-use ottla_base::pacing::{Pacer, time_at_rate};
+use handshake_turns::HandshakeTurns;
+use ottla_api::context::Services;
+use ottla_api::dispatch;
+use ottla_base::env::{Env, Listener, spawn_vital};
 use ottla_broker::audit_limit::AuditLimit;
 use ottla_broker::facts::refusals::Refusals;
 use ottla_broker::quotas::Quotas;
-use ottla_config::{Config, ListenerSetting, ProxyNetworks, SecurityProtocol};
+use ottla_config::{Config, ListenerSetting, ProxyNetworks};
 use ottla_security::listeners::ListenerSecurity;
 use slots::Slots;
+use state::{BoundListener, ConnectionRate, NetworkPhase, NetworkState};
 
 pub use limits::NetworkLimits;
+pub use state::Dispatch;
 pub use stats::{ListenerStats, Stats};
-
-/// Handles a frame. The future completes when the part of the request that must run in connection order is done.
-pub type Dispatch = Arc<dyn Fn(Arc<Connection>, Bytes) -> BoxFuture<'static, DispatchOutcome> + Send + Sync>;
 
 /// A [`Dispatch`] that passes frames to the Kafka API.
 pub fn dispatch_to(services: Arc<Services>) -> Dispatch {
@@ -76,15 +75,6 @@ pub struct Listeners {
     env: Env,
     bound: Vec<(BoundListener, Box<dyn Listener>)>,
     refusals: Arc<Refusals>,
-}
-
-struct BoundListener {
-    name: Arc<str>,
-    controller: bool,
-    protocol: SecurityProtocol,
-    security: Option<Arc<ListenerSecurity>>,
-    proxies: ProxyNetworks,
-    address: SocketAddr,
 }
 
 impl Listeners {
@@ -156,8 +146,8 @@ impl Listeners {
             slots: Slots::default(),
             rate: ConnectionRate::default(),
             delayed_closes: Arc::new(AtomicUsize::new(0)),
-            handshakes: opening::HandshakeTurns::new(),
-            failed_handshakes: AuditLimit::new(opening::FAILURES_LOGGED_MAX),
+            handshakes: HandshakeTurns::new(),
+            rejection_lines: AuditLimit::new(opening::FAILURES_LOGGED_MAX),
             next_id: AtomicU64::new(0),
             began: self.env.now(),
             phase: watch::Sender::new(NetworkPhase::Starting),
@@ -166,55 +156,10 @@ impl Listeners {
         for ((bound, listener), stats) in self.bound.into_iter().zip(&stats.listeners) {
             tracing::info!(listener = &*bound.name, address = %bound.address, "listening");
             let rate = ConnectionRate::default();
-            let accepting = acceptor::Acceptor { shared: Arc::clone(&shared), bound, stats: Arc::clone(stats), rate };
+            let accepting = Acceptor { shared: Arc::clone(&shared), bound, stats: Arc::clone(stats), rate };
             spawn_vital(&shared.env, "listener", Arc::new(accepting).run(listener));
         }
         Network { shared, stats }
-    }
-}
-
-/// The state of the network. It only moves forward.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-enum NetworkPhase {
-    /// Only controller listeners accept. Connections to client listeners wait in the kernel's backlog.
-    Starting,
-    Serving,
-    /// No connection is accepted and no request is read any more; requests in flight are answered.
-    Draining,
-    /// Every connection is closed.
-    Closed,
-}
-
-/// The state that all listeners and connections share.
-struct NetworkState {
-    env: Env,
-    limits: ArcSwap<NetworkLimits>,
-    dispatch: Dispatch,
-    quotas: Arc<Quotas>,
-    refusals: Arc<Refusals>,
-    slots: Slots,
-    /// Connections above the creation rate of their address that are not closed yet.
-    delayed_closes: Arc<AtomicUsize>,
-    handshakes: opening::HandshakeTurns,
-    failed_handshakes: AuditLimit,
-    budget: Budget,
-    /// For large fetches and requests to controllers. Produce requests may hold all of `budget` until those are served.
-    fetch_budget: Budget,
-    rate: ConnectionRate,
-    next_id: AtomicU64,
-    /// When serving began: the zero of [`slots::LastUse`].
-    began: Instant,
-    phase: watch::Sender<NetworkPhase>,
-}
-
-/// A limit of connections per second.
-#[derive(Default)]
-struct ConnectionRate(Mutex<Pacer>);
-
-impl ConnectionRate {
-    /// The time at which the next connection may be accepted.
-    fn next(&self, now: Instant, per_second_max: u32) -> Instant {
-        self.0.lock().reserve(now, time_at_rate(1, per_second_max.into())).start
     }
 }
 

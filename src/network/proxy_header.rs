@@ -12,6 +12,8 @@ const TEXT_START: &[u8; 4] = b"PROX";
 const TEXT_BYTES_MAX: usize = 107;
 /// The signature, the command, the address family, and the length of the rest.
 const BINARY_FIXED_BYTES: usize = 16;
+/// Version 2, with the command LOCAL.
+const BINARY_LOCAL: u8 = 0x20;
 
 /// The client's address; `None` for a connection of the proxy itself, such as a health check.
 pub async fn read_proxy_header(stream: &mut (impl AsyncRead + Unpin)) -> io::Result<Option<SocketAddr>> {
@@ -38,9 +40,12 @@ pub async fn read_proxy_header(stream: &mut (impl AsyncRead + Unpin)) -> io::Res
     }
     header.resize(BINARY_FIXED_BYTES + usize::from(u16::from_be_bytes([header[14], header[15]])), 0);
     stream.read_exact(&mut header[BINARY_FIXED_BYTES..]).await?;
+    // The receiver must ignore the address family of a LOCAL header.
+    if header[v2::PROTOCOL_PREFIX.len()] == BINARY_LOCAL {
+        return Ok(None);
+    }
     let parsed = v2::Header::try_from(&header[..]).map_err(|why| invalid(format!("invalid header: {why}")))?;
     Ok(match parsed.addresses {
-        _ if parsed.command == v2::Command::Local => None,
         v2::Addresses::IPv4(it) => Some((it.source_address, it.source_port).into()),
         v2::Addresses::IPv6(it) => Some((it.source_address, it.source_port).into()),
         v2::Addresses::Unspecified | v2::Addresses::Unix(_) => None,
@@ -63,6 +68,7 @@ mod tests {
             (b"PROXY UNKNOWN\r\n", None),
             (&with_extension, Some("10.0.0.7:256")),
             (&health_check, None),
+            (&[SIGNATURE, b"\x20\x11\0\0"].concat(), None),
         ] {
             let bytes = [header, b"next"].concat();
             let mut rest = &bytes[..];

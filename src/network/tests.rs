@@ -23,8 +23,9 @@ use tokio::sync::{Semaphore, mpsc};
 use super::limits::ListenerLimits;
 use super::stats::Counter;
 use super::*;
-use ottla_base::env::Duplex;
-use ottla_base::env::Net;
+use ottla_api::context::Connection;
+use ottla_api::dispatch::DispatchOutcome;
+use ottla_base::env::{BoxFuture, Duplex, Net};
 use ottla_config::{Config, Sources};
 use ottla_wire::reply::{Body, Response, ResponseTo};
 

@@ -92,7 +92,7 @@ impl TokenRules {
     }
 
     fn check(&self, token: &str, now_ms: i64, kind: TokenKind) -> Result<TokenHolder, TokenRefusal> {
-        let parts: Vec<&str> = token.split('.').collect();
+        let parts: Vec<&str> = token.splitn(4, '.').collect();
         let &[head, claims, signature] = parts.as_slice() else {
             return Err(invalid("the token is not a three-part JWT"));
         };
@@ -106,6 +106,7 @@ impl TokenRules {
             None if algorithm == "none" && signature.is_empty() => {}
             None => return Err(invalid("the token is signed, but no signing keys are configured")),
             Some(keys) if keys.have_expired(now_ms) => {
+                keys.missed.notify_one();
                 return Err(invalid(
                     "the cached JWKS has expired: it has not been fetched within oauth.jwks.expiry.seconds",
                 ));

@@ -6,8 +6,6 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use arc_swap::ArcSwapOption;
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::{Map, Value};
 use tokio::sync::Semaphore;
 
@@ -18,7 +16,7 @@ use super::jaas::LoginEntry;
 use super::material::Surroundings;
 use super::strimzi::{self, StrimziOptions};
 use super::token_keys::TokenKeys;
-use super::web_access::WebAccess;
+use super::web_access::{WebAccess, basic_login};
 use ottla_config::{BrokerSettings, ClassName, file_of_url};
 
 const KEYS_URL: &str = "sasl.oauthbearer.jwks.endpoint.url";
@@ -229,9 +227,7 @@ fn strimzi_token_origin(options: &StrimziOptions<'_>) -> Result<TokenOrigin, Str
             fields.push(("client_id", id));
             ClientProof::AssertionFile(path.to_owned())
         }
-        None => {
-            ClientProof::Basic(strimzi::basic(&form_encoded(id), &form_encoded(options.required("client.secret")?)))
-        }
+        None => ClientProof::Basic(basic_login(&form_encoded(id), &form_encoded(options.required("client.secret")?))),
     };
     let form = Vec::from_iter(fields.into_iter().map(|(name, value)| format!("{name}={}", form_encoded(value))));
     Ok(TokenOrigin::Endpoint(Box::new(TokenEndpoint { url, access, form: form.join("&"), proof })))
@@ -282,9 +278,9 @@ fn endpoint(
                 .into());
         }
         (None, Some(id), Some(secret)) => {
-            let pair = [id, secret]
+            let [id, secret] = [id, secret]
                 .map(|text| if settings.sasl_oauthbearer_header_urlencode { form_encoded(&text) } else { text });
-            ClientProof::Basic(Secret(format!("Basic {}", BASE64.encode(pair.join(":"))).into_bytes()))
+            ClientProof::Basic(basic_login(&id, &secret))
         }
         _ => {
             return Err(format!(

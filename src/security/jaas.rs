@@ -143,8 +143,12 @@ fn expanded(key: &str, value: &Secret, java: &JavaOptions) -> Result<Secret, Jaa
     while let Some((before, (name, behind))) =
         rest.split_once("${").and_then(|(before, behind)| Some((before, behind.split_once('}')?)))
     {
+        // What looks like a reference may be a part of a password.
+        let is_secret = key.starts_with("user_")
+            || ["password", "secret", "token"].iter().any(|it| key.to_lowercase().contains(it));
+        let shown = if is_secret && text.len() > name.len() + "${}".len() { "NAME" } else { name };
         let unset =
-            || JaasError(format!("option {key} refers to ${{{name}}}, but KAFKA_OPTS has no -D{name}=VALUE option"));
+            || JaasError(format!("option {key} refers to ${{{shown}}}, but KAFKA_OPTS has no -D{shown}=VALUE option"));
         let value = if name == "/" { "/" } else { java.value(name).ok_or_else(unset)? };
         expanded.extend([before, value]);
         rest = behind;

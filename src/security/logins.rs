@@ -18,6 +18,7 @@ use super::plain;
 use super::sasl::SaslMechanism;
 use ottla_config::{BrokerSettings, Config};
 
+const MAPPING_RULES: &str = "sasl.kerberos.principal.to.local.rules";
 const ENABLED_MECHANISMS: &str = "sasl.enabled.mechanisms";
 const JAAS_CONFIG: &str = "sasl.jaas.config";
 const HANDLER: &str = "sasl.server.callback.handler.class";
@@ -133,6 +134,12 @@ impl<'a> LoginReader<'a> {
     pub fn kerberos(&self, config: &Config, listener: &str) -> Result<Option<KerberosAcceptor>, String> {
         let names = config.on_listener(listener, None).sasl_enabled_mechanisms;
         let Some(position) = names.iter().position(|name| name == GSSAPI) else { return Ok(None) };
+        if config.is_set_on(listener, Some(GSSAPI), MAPPING_RULES) {
+            return Err(format!(
+                "Listener {listener}: {MAPPING_RULES} cannot have the prefix gssapi, with which Kafka ignores it. \
+                 Remove the setting, or remove gssapi from its name to apply the rules"
+            ));
+        }
         let read = || {
             let (entries, settings) =
                 (self.of_listener(config, listener, GSSAPI)?, config.on_listener(listener, Some(GSSAPI)));

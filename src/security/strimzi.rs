@@ -6,15 +6,13 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use serde_json::Value;
 
 use super::Secret;
 use super::groups_claim::{GROUPS_CLAIM, GroupsClaim};
 use super::jaas::LoginEntry;
 use super::material::Surroundings;
-use super::web_access::WebAccess;
+use super::web_access::{WebAccess, basic_login};
 use ottla_config::security_variables;
 
 pub(super) const VALIDATOR: &str = "JaasServerOauthValidatorCallbackHandler";
@@ -30,11 +28,12 @@ const HONOURED: &str = "access.token.is.jwt access.token.location audience check
     jwks.ignore.key.use jwks.refresh.min.pause.seconds jwks.refresh.seconds read.timeout.seconds scope \
     server.bearer.token ssl.secure.random.implementation ssl.truststore.certificates ssl.truststore.location \
     ssl.truststore.password ssl.truststore.type token.endpoint.uri username.claim username.prefix valid.issuer.uri \
-    include.accept.header crypto.provider.bouncycastle crypto.provider.bouncycastle.position";
+    crypto.provider.bouncycastle crypto.provider.bouncycastle.position";
 /// Options that are honoured only with their default value.
-const FIXED: [(&str, &str); 3] = [
+const FIXED: [(&str, &str); 4] = [
     ("client.assertion.type", "urn:ietf:params:oauth:client-assertion-type:jwt-bearer"),
     ("enable.metrics", "false"),
+    ("include.accept.header", "true"),
     ("ssl.endpoint.identification.algorithm", "https"),
 ];
 /// The library's other options. They are listed so that a system property or a variable that sets one is noticed.
@@ -103,6 +102,9 @@ impl<'a> StrimziOptions<'a> {
     /// The URL of the JWKS, the way to it, and the interval at which it is fetched.
     pub fn keys(&self) -> Result<(String, WebAccess, Duration), String> {
         let (url, access) = self.url("jwks.endpoint.uri")?;
+        if access.tls.is_none() && self.values.keys().any(|name| name.starts_with("ssl.truststore.")) {
+            return Err(format!("{PREFIX}ssl.truststore.* is set, but {PREFIX}jwks.endpoint.uri is not an https: URL"));
+        }
         Ok((url, access, Duration::from_secs(self.number("jwks.refresh.seconds", 300)?.into())))
     }
 
@@ -125,7 +127,7 @@ impl<'a> StrimziOptions<'a> {
         if !self.switch("access.token.is.jwt", true)? {
             return Err(format!("{PREFIX}access.token.is.jwt=false is not supported: only JWTs can be validated"));
         }
-        let basic = self.get("client.id").zip(self.get("client.secret")).map(|(id, secret)| basic(id, secret));
+        let basic = self.get("client.id").zip(self.get("client.secret")).map(|(id, secret)| basic_login(id, secret));
         let bearer = self.get("server.bearer.token").map(|token| Secret(format!("Bearer {token}").into_bytes()));
         let is_for_fetching =
             |name: &str| ["ssl.", "jwks.", "http.", "connect.", "read."].iter().any(|it| name.starts_with(it));
@@ -250,11 +252,6 @@ pub(super) fn extension_name(option: &str) -> Option<&str> {
     option.strip_prefix(PREFIX)?.strip_prefix(EXTENSION)
 }
 
-/// The `Authorization` header for a client ID and secret.
-pub(super) fn basic(id: &str, secret: &str) -> Secret {
-    Secret(format!("Basic {}", BASE64.encode(format!("{id}:{secret}"))).into_bytes())
-}
-
 #[cfg(test)]
 mod tests {
     use serde_json::json;
@@ -281,6 +278,7 @@ mod tests {
             assert!(rules(options, environment).unwrap_err().contains("oauth.custom.claim.check is not supported"));
         }
         assert!(rules("oauth.ssl.endpoint.identification.algorithm=\"\"", &[]).is_err());
+        assert!(rules("oauth.include.accept.header=false", &[]).is_err());
         assert!(rules("oauth.enable.metrics=false", &[("OAUTH_OF_ANOTHER_PROGRAM", "a")]).is_ok());
     }
 

@@ -4,6 +4,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use base64::Engine;
+use base64::engine::general_purpose::STANDARD as BASE64;
+
+use super::Secret;
 use super::material::{self, End, Surroundings};
 use super::tls::TlsClient;
 use ottla_config::{JavaOptions, security_settings};
@@ -54,4 +58,9 @@ impl WebAccess {
         let millis = |millis: i64| Duration::from_millis(u64::try_from(millis).unwrap_or(0));
         WebAccess { backoff: millis(backoff_ms.max(10)), backoff_max: millis(backoff_max_ms), ..self }
     }
+}
+
+/// The value of the `Authorization` header for HTTP basic authentication.
+pub fn basic_login(user: &str, password: &str) -> Secret {
+    Secret(format!("Basic {}", BASE64.encode(format!("{user}:{password}"))).into_bytes())
 }

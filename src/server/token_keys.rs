@@ -34,7 +34,7 @@ pub(super) async fn follow(env: Env, keys: Arc<TokenKeys>) {
         env.timeout(pause.saturating_sub(pause_min), keys.missed.notified()).await;
         pause = regular;
         if let Err(why) = renew(&env, &keys).await {
-            tracing::warn!("JWKS refresh failed, keeping the previous keys: {why}");
+            tracing::warn!("JWKS refresh failed, and will be retried: {why}");
             pause = regular.min(RETRY_PAUSE);
         }
     }

@@ -3,8 +3,6 @@
 //! Invariants: a request has only the fields that it needs, because older registries refuse others. Errors show no
 //! password and no token.
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use percent_encoding::{AsciiSet, NON_ALPHANUMERIC, PercentEncode, utf8_percent_encode};
 use serde_json::{Value, json};
 
@@ -22,7 +20,7 @@ pub struct RemoteRegistry {
     /// Without a closing slash.
     pub url: String,
     pub access: WebAccess,
-    /// The value of the header `Authorization`: see [`basic_login`] and [`bearer_login`].
+    /// The value of the header `Authorization`: see [`ottla_security::web_access::basic_login`] and [`bearer_login`].
     pub authorization: Option<Secret>,
 }
 
@@ -68,11 +66,6 @@ impl RemoteFailure {
     pub fn lacks_subject(&self) -> bool {
         self.code == SUBJECT_NOT_FOUND
     }
-}
-
-/// Logs in with a password.
-pub fn basic_login(user: &str, password: &str) -> Secret {
-    Secret(format!("Basic {}", BASE64.encode(format!("{user}:{password}"))).into_bytes())
 }
 
 /// Logs in with a token.

@@ -5,8 +5,6 @@
 
 use std::sync::Arc;
 
-use base64::Engine;
-use base64::engine::general_purpose::STANDARD as BASE64;
 use parking_lot::Mutex;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
@@ -18,7 +16,7 @@ use ottla_peer::web::{self, WebRequest};
 use ottla_security::Secret;
 use ottla_security::bearer::{TokenRules, code_challenge};
 use ottla_security::identity_provider::form_encoded;
-use ottla_security::web_access::WebAccess;
+use ottla_security::web_access::{WebAccess, basic_login};
 
 /// The first pause and the total time of the retries of a refresh.
 const REFRESH_RETRY_MS: (i64, i64) = (100, 1000);
@@ -153,10 +151,11 @@ impl OidcProvider {
 
     async fn tokens(&self, access: &WebAccess, grant: &[(&str, &str)]) -> Result<IssuedTokens, String> {
         let (url, id) = (self.endpoints().await?.token_endpoint, &self.client.id);
-        let authorization = self.client.secret.as_ref().map(|secret| {
-            let pair = format!("{}:{}", form_encoded(id), form_encoded(&String::from_utf8_lossy(&secret.0)));
-            Secret(format!("Basic {}", BASE64.encode(pair)).into_bytes())
-        });
+        let authorization = self
+            .client
+            .secret
+            .as_ref()
+            .map(|secret| basic_login(&form_encoded(id), &form_encoded(&String::from_utf8_lossy(&secret.0))));
         let public = [("client_id", id.as_str())];
         let form = form(&[grant, if authorization.is_none() { &public } else { &[] }].concat());
         self.ask(access, &WebRequest { url: &url, authorization: authorization.as_ref(), form: Some(&form) }).await

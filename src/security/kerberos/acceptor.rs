@@ -119,7 +119,11 @@ impl KerberosExchange {
         let hash = digest::digest(&digest::SHA256, request.authenticator.cipher);
         let hash = u128::from_be_bytes(std::array::from_fn(|at| hash.as_ref()[at]));
         if !self.replays.lock().admit(&ticket.client, hash, proof.time_ms + acceptor.clock_skew_ms, now_ms) {
-            return Ok(KerberosStep::Replayed(format!("principal {}: the request is a replay", ticket.client)));
+            return Ok(KerberosStep::Replayed(format!(
+                "principal {}: the Kerberos authenticator was already used (a possible replay attack), or is older than \
+                 the entries of a full replay cache",
+                ticket.client
+            )));
         }
         let context = AcceptedContext { client: ticket.client, key };
         // Java also reads this from the checksum, and not from the unauthenticated options of the request.

@@ -157,9 +157,14 @@ impl KerberosRealms {
 
     /// A directory is listed only if `read_file` reads this machine's files, which it does not for a mirror.
     fn add_directory(&mut self, directory: &str, read_file: ReadFile<'_>) -> Result<(), String> {
-        if !read_file(directory).is_err_and(|why| why.kind() == ErrorKind::IsADirectory) {
-            self.has_skipped_directory = true;
-            return Ok(());
+        match read_file(directory).map_err(|why| why.kind()) {
+            Err(ErrorKind::IsADirectory) => {}
+            // It may restrict the encryption types.
+            Err(ErrorKind::PermissionDenied) => return Err(format!("includedir {directory}: permission denied")),
+            _ => {
+                self.has_skipped_directory = true;
+                return Ok(());
+            }
         }
         let is_plain = |name: &str| name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte));
         let entries = std::fs::read_dir(directory).map_err(|why| format!("{directory}: {why}"))?;

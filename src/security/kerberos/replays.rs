@@ -1,7 +1,7 @@
 //! The authenticators that a node has accepted, so that a recorded login cannot be repeated. Pure.
 //!
 //! Invariants: an authenticator is rejected a second time for as long as its time is acceptable. When the cache is
-//! full, only the principal with the most entries is affected.
+//! full, only the principals with the most entries are affected.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -53,12 +53,15 @@ impl ReplayCache {
         self.swept_ms = now_ms;
     }
 
-    /// Drops the older half of the entries of the principal that has the most.
+    /// Drops the older half of the entries of each principal that has more than half as many as the largest. So one
+    /// scan frees enough, even if very many principals have few entries each.
     fn evict(&mut self) {
-        let Some(largest) = self.by_client.values_mut().max_by_key(|of_client| of_client.seen.len()) else { return };
-        for _ in 0..largest.seen.len().div_ceil(2) {
-            largest.evicted_ms = largest.seen.pop_first().map_or(largest.evicted_ms, |(expires_ms, _)| expires_ms);
-            self.entry_count -= 1;
+        let most = self.by_client.values().map(|of_client| of_client.seen.len()).max().unwrap_or(0);
+        for large in self.by_client.values_mut().filter(|of_client| of_client.seen.len() * 2 > most) {
+            for _ in 0..large.seen.len().div_ceil(2) {
+                large.evicted_ms = large.seen.pop_first().map_or(large.evicted_ms, |(expires_ms, _)| expires_ms);
+                self.entry_count -= 1;
+            }
         }
     }
 }

@@ -1,0 +1,82 @@
+//! The state that listeners and connections share.
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, AtomicUsize};
+
+use arc_swap::ArcSwap;
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::sync::watch;
+use tokio::time::Instant;
+
+use super::budget::Budget;
+use super::handshake_turns::HandshakeTurns;
+use super::limits::NetworkLimits;
+use super::slots::Slots;
+use ottla_api::context::Connection;
+use ottla_api::dispatch::DispatchOutcome;
+use ottla_base::env::{BoxFuture, Env};
+use ottla_base::pacing::{Pacer, time_at_rate};
+use ottla_broker::audit_limit::AuditLimit;
+use ottla_broker::facts::refusals::Refusals;
+use ottla_broker::quotas::Quotas;
+use ottla_config::{ProxyNetworks, SecurityProtocol};
+use ottla_security::listeners::ListenerSecurity;
+
+/// Handles a frame. The future completes when the part of the request that must run in connection order is done.
+pub type Dispatch = Arc<dyn Fn(Arc<Connection>, Bytes) -> BoxFuture<'static, DispatchOutcome> + Send + Sync>;
+
+pub(super) struct BoundListener {
+    pub name: Arc<str>,
+    pub controller: bool,
+    pub protocol: SecurityProtocol,
+    pub security: Option<Arc<ListenerSecurity>>,
+    pub proxies: ProxyNetworks,
+    pub address: SocketAddr,
+}
+
+/// The state of the network. It only moves forward.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub(super) enum NetworkPhase {
+    /// Only controller listeners accept. Connections to client listeners wait in the kernel's backlog.
+    Starting,
+    Serving,
+    /// No connection is accepted and no request is read any more; requests in flight are answered.
+    Draining,
+    /// Every connection is closed.
+    Closed,
+}
+
+/// The state that all listeners and connections share.
+pub(super) struct NetworkState {
+    pub env: Env,
+    pub limits: ArcSwap<NetworkLimits>,
+    pub dispatch: Dispatch,
+    pub quotas: Arc<Quotas>,
+    pub refusals: Arc<Refusals>,
+    pub slots: Slots,
+    /// Connections above the creation rate of their address that are not closed yet.
+    pub delayed_closes: Arc<AtomicUsize>,
+    pub handshakes: HandshakeTurns,
+    pub rejection_lines: AuditLimit,
+    pub budget: Budget,
+    /// For large fetches and requests to controllers. Produce requests may hold all of `budget` until those are served.
+    pub fetch_budget: Budget,
+    pub rate: ConnectionRate,
+    pub next_id: AtomicU64,
+    /// When serving began: the zero of [`super::slots::LastUse`].
+    pub began: Instant,
+    pub phase: watch::Sender<NetworkPhase>,
+}
+
+/// A limit of connections per second.
+#[derive(Default)]
+pub(super) struct ConnectionRate(Mutex<Pacer>);
+
+impl ConnectionRate {
+    /// The time at which the next connection may be accepted.
+    pub fn next(&self, now: Instant, per_second_max: u32) -> Instant {
+        self.0.lock().reserve(now, time_at_rate(1, per_second_max.into())).start
+    }
+}
