@@ -72,11 +72,11 @@ struct KafkaTopicFlags {
     #[arg(long = "config", value_name = "KEY=VALUE")]
     settings: Vec<String>,
 
-    /// With --create: succeed if the topic already exists.
+    /// With --create: succeed even if the topic already exists.
     #[arg(long)]
     if_not_exists: bool,
 
-    /// With --alter, --delete or --describe: succeed if the topic does not exist.
+    /// With --alter, --delete or --describe: succeed even if the topic does not exist.
     #[arg(long)]
     if_exists: bool,
 

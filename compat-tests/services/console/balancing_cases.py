@@ -37,7 +37,7 @@ def test_drain_and_run(work: Path) -> None:
         tab.audit("balancing-stuck")
         tab.press("Cancel")
         tab.press("Cancel drain")
-        tab.shows("Broker 3 is no longer draining", "The cluster is unbalanced, and no run is in progress.")
+        tab.shows("Broker 3 is no longer draining", "The cluster is unbalanced, and balancing is not running.")
         tab.audit("balancing-idle")
 
         # At this rate the run does not end before it is cancelled.

@@ -44,8 +44,8 @@ impl ControllerTasks {
             let probes = suspects.into_iter().map(async |(id, epoch)| {
                 let is_gone = self.is_gone(id).await && self.sessions.end(id, epoch, now);
                 if is_gone {
-                    tracing::warn!(broker = %id, "connection to broker refused: the controller treats the broker as \
-                        down without waiting for the broker's session to expire");
+                    tracing::warn!(broker = %id, "fencing the broker before its session expires, because it \
+                        refuses connections");
                 }
                 is_gone
             });

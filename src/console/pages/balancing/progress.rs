@@ -35,7 +35,7 @@ fn verdict(visit: &Visit, report: &BalancingReport, is_idle: bool) -> Markup {
     let (has_work, has_obstacles) = (report.partitions_left > 0, !report.obstacles.is_empty());
     let (tone, sentence) = match BalancingRequests::of_report(report).sentence().filter(|_| !is_idle) {
         Some(requests) => (Tone::Plain, requests),
-        None if has_work && is_idle => (Tone::Plain, "The cluster is unbalanced, and no run is in progress".into()),
+        None if has_work && is_idle => (Tone::Plain, "The cluster is unbalanced, and balancing is not running".into()),
         None if has_work => (Tone::Plain, "The controller is balancing the cluster".into()),
         None if has_obstacles => (Tone::Plain, "The cluster is as balanced as possible".into()),
         None => (Tone::Good, "The cluster is balanced".into()),
