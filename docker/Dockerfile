@@ -1,7 +1,7 @@
 # A container image of the broker, with the paths, variables, user and scripts that users of apache/kafka, of
 # confluentinc/cp-kafka and of Testcontainers rely on: docs/operate/image.md. From the root of the repository:
 #
-#   docker build -f docker/Dockerfile -t ottla .
+#   docker build -f docker/Dockerfile -t ottla -t ottla:8.0.0 .            # the second tag is for Testcontainers
 #   docker build -f docker/Dockerfile --target with-tools -t ottla:tools .    # with Java and all of Kafka's tools
 #
 # docker/build puts a folder with a finished program in the place of the stage `build`, and the suite image-run tests

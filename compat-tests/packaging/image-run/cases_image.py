@@ -6,7 +6,7 @@ from pathlib import Path
 
 import outside
 from cases_compose import FILES, OWN_FILE, client_of, outlive, serve, ssl_services
-from containers import Project, Service, image_config, image_root, read_compose, stop
+from containers import Project, Service, image_config, image_root, image_tags, read_compose, stop
 from harness.report import Unavailable
 from harness.stores import SECRET, Stores, must
 
@@ -21,6 +21,11 @@ def test_numeric_user(work: Path) -> None:
     with Project(work, {"broker": PLAIN}) as project:
         [node] = project.up()
         assert node.output("ps -o user=,group=,comm= 1").split() == ["appuser", "appuser", "ottla"]
+
+
+def test_tags() -> None:
+    version = image_config()["Labels"]["org.opencontainers.image.version"]
+    assert image_tags() == {f"ottla:{version}", "ottla:8.0.0"}
 
 
 def test_licences() -> None:
@@ -139,7 +144,7 @@ def test_tools(work: Path) -> None:
         for script, code, text in [("cub kafka-ready -b localhost:9092 2 1", 1, "of 2 brokers"),
                                    ("cub zk-ready localhost:2181 1", 2, "no other cub commands"),
                                    ("kafka-reassign-partitions --list", 127, "with-tools"),
-                                   ("/opt/kafka/bin/kafka-get-offsets.sh", 127, "with-tools")]:
+                                   ("/opt/kafka/bin/kafka-leader-election.sh", 127, "with-tools")]:
             ended, said = node.execute(script)
             assert ended == code and text in said, (script, ended, said)
 

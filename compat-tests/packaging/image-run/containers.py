@@ -53,6 +53,12 @@ def image_root() -> Path:
     return (_image_folder() / "root").resolve()
 
 
+def image_tags() -> set[str]:
+    """The tags that `docker load` finds in the archive, without their registry."""
+    (image,) = json.loads(must("tar", "-xOf", _image_folder() / "image.tar", "manifest.json"))
+    return {tag.rpartition("/")[2] for tag in image["RepoTags"]}
+
+
 @cache
 def image_config() -> dict[str, Any]:
     """What the Dockerfile says of user, variables, volumes, ports and command."""
