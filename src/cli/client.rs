@@ -258,6 +258,18 @@ pub(super) async fn connect_with(
     Ok((client, properties.values))
 }
 
+/// As [`connect_with`], for `--bootstrap-controller`. Returns what [`Entry::controller`] returns.
+pub(super) async fn connect_to_controller(
+    env: &Env,
+    bootstrap: &str,
+    file: Option<&Path>,
+    id: Option<i32>,
+) -> Result<(KafkaClient, String), String> {
+    let connector = ClientProperties::read(file, &[])?.connector(env)?;
+    let bootstrap = addresses(bootstrap).map_err(|why| format!("--bootstrap-controller {why}"))?;
+    Entry::find(&connector, &bootstrap, KAFKAS_WAIT).await?.controller(&connector, id).await
+}
+
 /// As [`connect_with`], for one of Ottla's own commands that connects to two clusters. Without `bootstrap`, the file
 /// must name the brokers.
 pub(super) async fn connect_to(

@@ -3,12 +3,16 @@
 use std::io::{self, ErrorKind};
 use std::time::Duration;
 
-use ottla_client::{Address, BrokerAddress, ClientError, Connector, KafkaClient, RetryPolicy};
+use kafka_protocol::messages::DescribeClusterRequest;
 
-const CLIENT_ID: &str = "ottla-tools";
+use ottla_client::{Address, BrokerAddress, ClientError, Connector, Destination, KafkaClient, Refusal, RetryPolicy};
+
+pub(super) const CLIENT_ID: &str = "ottla-tools";
 const CONNECT_TIMEOUT: Duration = Duration::from_secs(10);
 /// A health check should notice soon that its broker has started.
 const BACKOFF_MAX: Duration = Duration::from_millis(200);
+/// The endpoint type with which DescribeCluster lists controllers (KIP-919).
+const CONTROLLERS: i8 = 2;
 
 /// A broker that answers.
 pub struct Entry {
@@ -47,6 +51,22 @@ impl Entry {
     pub async fn cluster_id(&self) -> Result<String, String> {
         let response = self.client.metadata(Some(&[])).await?;
         Ok(response.cluster_id.map(|id| id.to_string()).unwrap_or_default())
+    }
+
+    /// If this entry is a controller: a client of the controller `id`, or else of the active one, and the cluster ID.
+    pub async fn controller(&self, connector: &Connector, id: Option<i32>) -> Result<(KafkaClient, String), String> {
+        let request = DescribeClusterRequest::default().with_endpoint_type(CONTROLLERS);
+        let client = self.client.with_retries(RetryPolicy::DEFAULT);
+        let found = client.call(Destination::Any, 1..=1, &request, |response| {
+            Refusal::check_with(response.error_code, "the controllers", response.error_message.as_ref())?;
+            let wanted = id.unwrap_or(response.controller_id.0);
+            let node = response.brokers.iter().find(|node| node.broker_id.0 == wanted);
+            let node = node.ok_or_else(|| Refusal::missing("the controller"))?;
+            let address = Address { host: node.host.to_string(), port: u16::try_from(node.port).unwrap_or(0) };
+            Ok((address, response.cluster_id.to_string()))
+        });
+        let (address, cluster_id) = found.await?;
+        Ok((client_of(connector, address), cluster_id))
     }
 }
 

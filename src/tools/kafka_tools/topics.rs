@@ -89,7 +89,7 @@ impl Entry {
 }
 
 /// A pattern for whole names; commas separate alternatives (`IncludeList`).
-fn whole_name(pattern: &str) -> Result<Regex, String> {
+pub(super) fn whole_name(pattern: &str) -> Result<Regex, String> {
     let alternatives = pattern.trim().replace(',', "|").replace(' ', "");
     let alternatives = alternatives.trim_matches(['"', '\'']);
     Regex::new(&format!("^(?:{alternatives})$")).map_err(|_| format!("{alternatives} is an invalid regex."))
