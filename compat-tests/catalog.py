@@ -222,6 +222,10 @@ SUITES = [
           suites.image, covers="docker"),
     Suite("image-run", "the container image is built, and serves compose files; takes root",
           pytest_in_namespaces("image-run"), covers="docker"),
+    Suite("testcontainers", "Testcontainers for Java, Node.js and Python, on a stand-in for Docker; takes root",
+          suites.testcontainers,
+          covers="docker/bin docker/build docker/layout docker/kafka-docker docker/confluent-docker "
+                 "src/tools/kafka_tools docs/develop/testing.md compat-tests/packaging/kubernetes/container.py"),
     Suite("kubernetes", "the Helm chart on a real control plane, from install to uninstall, under load; takes root",
           suites.kubernetes, covers="docker/chart", short=Part(cases="life_cycle forms_of_values bad_values")),
     Suite("package", "what the Debian package and the archive hold",

@@ -207,6 +207,16 @@ def kubernetes(options: Namespace) -> list[Program]:
     return pytest_in_namespaces("kubernetes")(options)
 
 
+def testcontainers(options: Namespace) -> list[Program]:
+    toolchain.need("ip", "keytool", "openssl", "setpriv")
+    folder = folder_of("testcontainers")
+    # The Node.js library requires a newer Node.js than Debian has.
+    env = {"OTTLA_NODE": str(toolchain.conda_programs("nodejs", "nodejs=24.16.0") / "node"),
+           "OTTLA_NODE_MODULES": str(toolchain.node_modules(folder)),
+           "OTTLA_JAVA_CLIENT": toolchain.java_classes(folder, KAFKA)}
+    return [replace(program, env=env) for program in pytest_in_namespaces("testcontainers")(options)]
+
+
 def console(options: Namespace) -> list[Program]:
     toolchain.need("chromium")
     axe = toolchain.node_modules(folder_of("console")) / "axe-core" / "axe.min.js"
