@@ -2,8 +2,6 @@
 
 use std::path::PathBuf;
 use std::process::ExitCode;
-use std::sync::Arc;
-use std::time::Duration;
 
 use clap::{ArgGroup, Args};
 
@@ -15,12 +13,13 @@ use super::streaming::{run_stream, warn};
 use super::{print_error, read_text};
 use ottla_admin::jobs::JobPageInquiry;
 use ottla_admin::jobs::{JOB_KEYS_MAX, JobAction};
+use ottla_base::ids::internal_topics::is_internal;
 use ottla_base::phrases::{counted, grouped};
 use ottla_base::timestamps::timestamp_text;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_jobs;
 use ottla_tools::receipt::{Receipt, job_text};
-use ottla_tools::records::{JsonKeys, KeySample, LoadedSchema, SchemaLoader};
+use ottla_tools::records::{JsonKeys, KeySample, serialized_keys};
 
 /// What it costs to retire the keys of a topic.
 pub(super) const PRICE_OF_RETIRING: &str = "Retiring a topic's encryption keys re-encrypts the whole topic with \
@@ -149,44 +148,6 @@ impl EraseArgs {
         self.shared.report(receipt)
     }
 
-    /// The schemas that the topic's keys may have. If the stored keys are serialized, every version must load, however
-    /// long that takes. Otherwise a registry that the user did not name causes only a warning.
-    async fn key_schemas(
-        &self,
-        client: &KafkaClient,
-        topic: &str,
-        sample: &KeySample,
-    ) -> Result<Vec<Arc<LoadedSchema>>, String> {
-        let loader = self.registry.schemas(&self.shared.client, client).await;
-        let patience = if sample.is_serialized() { Duration::MAX } else { LOOKUP_TIMEOUT };
-        let versions = match &loader {
-            Ok(SchemaLoader(Err(_))) => Ok(Vec::new()),
-            Ok(loader) => match client.env().timeout(patience, loader.of_keys(topic)).await {
-                Some(found) => found.map_err(String::from),
-                None => Err("the schema registry did not respond in time".into()),
-            },
-            Err(why) => Err(why.clone()),
-        };
-        let mut versions = match versions {
-            Err(why) if self.registry.registry_url.is_some() => return Err(why),
-            Err(why) if sample.is_serialized() => {
-                return Err(format!(
-                    "the keys in topic {topic} are serialized with a schema, which cannot be loaded: {why}. {USE_HEX}"
-                ));
-            }
-            Err(why) => {
-                warn(&format!(
-                    "cannot read the key schemas, so this job will miss keys serialized with a schema: {why}"
-                ));
-                Vec::new()
-            }
-            Ok(versions) => versions,
-        };
-        let loader = loader.unwrap_or_else(|why| SchemaLoader(Err(why)));
-        let added = sample.add_schemas(&mut versions, &loader, client.env(), topic).await;
-        added.map(|()| versions).map_err(|why| format!("{why}. {USE_HEX}"))
-    }
-
     /// The keys, and the bytes that each version of the topic's key schema gives them.
     async fn with_serialized(
         &self,
@@ -195,21 +156,25 @@ impl EraseArgs {
         keys: &[Vec<u8>],
     ) -> Result<Vec<Vec<u8>>, String> {
         let mut forms = keys.to_vec();
-        if self.hex {
+        // The binary keys of internal topics can look as if they had a schema ID.
+        if self.hex || is_internal(topic) {
             return Ok(forms);
         }
         let sample = KeySample::of_both_ends(client, topic, warn).await;
         let may_read = sample.is_some();
         // A keys file may hold the bytes of serialized keys.
         let sample = sample.filter(|_| !keys.iter().all(|key| key.starts_with(&[0]))).unwrap_or_default();
-        let versions = self.key_schemas(client, topic, &sample).await?;
+        let loader = self.registry.schemas(&self.shared.client, client).await;
+        let found = self.registry.key_schemas(loader, client, (topic, &sample)).await;
+        let versions = match found.map_err(|why| format!("{why}. {USE_HEX}"))? {
+            (_, Some(doubt)) => return Err(format!("{doubt}. {USE_HEX}")),
+            (versions, None) => versions,
+        };
         let (mut misfits, mut json_keys) = (0, JsonKeys::default());
         for key in keys.iter().filter(|_| !versions.is_empty()) {
             let (before, text) = (forms.len(), String::from_utf8_lossy(key));
             json_keys.add(&versions, &text);
-            for schema in &versions {
-                forms.extend(schema.key_forms(&text)?.map(|[stored, _]| stored));
-            }
+            forms.extend(serialized_keys(&versions, &text)?.into_iter().map(|[stored, _]| stored));
             misfits += usize::from(forms.len() == before);
         }
         if misfits > 0 {

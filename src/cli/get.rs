@@ -15,7 +15,7 @@ use ottla_base::phrases::counted;
 use ottla_client::{KafkaClient, TopicInterest, Visible};
 use ottla_tools::records::{
     Consumption, KeyForms, KeyLookup, KeySample, LogPosition, RangePlan, RangeStart, RecordPrinter, RecordView,
-    SchemaLoader, StopRequest,
+    SchemaLoader, StopRequest, serialized_keys,
 };
 
 const ABSENT: u8 = 3;
@@ -146,13 +146,12 @@ impl GetArgs {
         forms.stored.insert(self.key().as_bytes().to_vec());
         let Some(schemas) = schemas else { return Ok(forms) };
         let advised = |why: String| format!("{why}. To search without schemas, use --raw");
-        let versions = if schemas.0.is_ok() { schemas.of_keys(self.topic()).await } else { Ok(Vec::new()) };
-        let mut versions = versions.map_err(|why| advised(why.into()))?;
         let sample = KeySample::of_both_ends(client, self.topic(), warn).await.unwrap_or_default();
-        sample.add_schemas(&mut versions, schemas, client.env(), self.topic()).await.map_err(advised)?;
+        let found = self.registry.key_schemas(Ok(schemas.clone()), client, (self.topic(), &sample)).await;
+        let (versions, doubt) = found.map_err(advised)?;
+        doubt.iter().for_each(|doubt| warn(doubt));
         forms.json.add(&versions, self.key());
-        for schema in &versions {
-            let Some([stored, payload]) = schema.key_forms(self.key())? else { continue };
+        for [stored, payload] in serialized_keys(&versions, self.key())? {
             forms.stored.insert(stored);
             forms.with_header.insert(payload);
         }

@@ -21,7 +21,7 @@ use ottla_config::{HttpAddress, JavaOptions};
 use ottla_security::Secret;
 use ottla_security::acl::Operation;
 use ottla_security::web_access::{WebAccess, basic_login};
-use ottla_tools::records::SchemaLoader;
+use ottla_tools::records::{KeySample, LoadedSchema, SchemaLoader};
 use ottla_tools::remote_registry::{RemoteRegistry, bearer_login};
 
 pub(super) const LOCAL_REGISTRY: &str = "http://localhost:8081";
@@ -111,6 +111,42 @@ impl RecordRegistryArgs {
         };
         let unknown = || format!("no schema registry was found; use --registry-url, or set {URL_KEY} in the profile");
         Ok(SchemaLoader(registry.map(Arc::new).ok_or_else(unknown)))
+    }
+
+    /// The schemas that a topic's keys may have, and the reason if that is in doubt. If the sampled keys are
+    /// serialized, every version must load, however long that takes. Otherwise, a failure causes only a warning, unless
+    /// a flag names the registry.
+    pub(super) async fn key_schemas(
+        &self,
+        loader: Result<SchemaLoader, String>,
+        client: &KafkaClient,
+        (topic, sample): (&str, &KeySample),
+    ) -> Result<(Vec<Arc<LoadedSchema>>, Option<String>), String> {
+        let patience = if sample.is_serialized() { Duration::MAX } else { LOOKUP_TIMEOUT };
+        let versions = match &loader {
+            Ok(SchemaLoader(Err(_))) => Ok(Vec::new()),
+            Ok(loader) => match client.env().timeout(patience, loader.of_keys(topic)).await {
+                Some(found) => found.map_err(String::from),
+                None => Err("the schema registry did not respond in time".into()),
+            },
+            Err(why) => Err(why.clone()),
+        };
+        let mut versions = match versions {
+            Err(why) if self.registry_url.is_some() => return Err(why),
+            Err(why) if sample.is_serialized() => {
+                return Err(format!(
+                    "the keys in topic {topic} are serialized with a schema, which cannot be loaded: {why}"
+                ));
+            }
+            Err(why) => {
+                warn(&format!("cannot read the key schemas, so keys serialized with a schema will be missed: {why}"));
+                Vec::new()
+            }
+            Ok(versions) => versions,
+        };
+        let loader = loader.unwrap_or_else(|why| SchemaLoader(Err(why)));
+        let doubt = sample.add_schemas(&mut versions, &loader, client.env(), topic).await?;
+        Ok((versions, doubt))
     }
 }
 
@@ -270,7 +306,9 @@ impl RegistryAccessArgs {
         let why = match self.client.connect(env).await {
             Ok(client) => match discover(&client, properties).await? {
                 Some(registry) => return Ok(Some(registry)),
-                None => "the cluster has no registry, or you lack DescribeConfigs permission on the cluster".to_owned(),
+                None => {
+                    "the cluster has no registry, or you lack Describe or DescribeConfigs on the cluster".to_owned()
+                }
             },
             Err(why) => why.lines().next().unwrap_or_default().to_owned(),
         };

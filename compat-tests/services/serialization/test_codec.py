@@ -185,3 +185,24 @@ def test_json_keys_are_found_in_any_spelling(shop: Shop) -> None:
     assert shop.ottla("get", "spelled", typed).out == '{"id": 7, "tenant": "a"}\n'
     shop.ottla("erase", "--topic", "spelled", "--key", typed, "--yes")
     assert shop.ottla("consume", "spelled", "--until", "end").out == '{"id": 8}\n'
+
+
+def test_a_key_is_found_under_a_version_that_lacks_a_field(shop: Shop) -> None:
+    shop.create("evolved")
+    name, region = {"name": "id", "type": "string"}, {"name": "r", "type": "int", "default": 0}
+    first, second = (b"\0" + shop.register("evolved-key", record("Key", *fields)).to_bytes(4, "big")
+                     for fields in ([name], [name, region]))
+    shop.write("evolved", [{"key": key, "value": value} for key, value in (
+        (second + b"\x0aalice\0", b"new"), (first + b"\x0aalice", b"old"), (second + b"\x0aalice\2", b"other"))])
+    assert shop.ottla("get", "evolved", '{"id":"alice","r":0}').out == "old\n"
+    shop.ottla("erase", "--topic", "evolved", "--key", '{"id":"alice","r":0}', "--yes")
+    assert shop.ottla("consume", "evolved", "--until", "end").out == "other\n"
+
+
+def test_a_copied_key_of_eight_bytes_is_erased(shop: Shop) -> None:
+    shop.create("copied")
+    prefix = b"\0" + shop.register("original-key", '"long"').to_bytes(4, "big")
+    shop.write("copied", [{"key": prefix + b"\xc2\x9a\x0c", "value": b"erased"},
+                          {"key": prefix + b"\xc4\x9a\x0c", "value": b"kept"}])
+    shop.ottla("erase", "--topic", "copied", "--key", "100001", "--yes")
+    assert shop.ottla("consume", "copied", "--until", "end").out == "kept\n"

@@ -10,11 +10,11 @@ use futures_util::future::join;
 use super::filter::KeyOrValue;
 use super::ranges::{RangePlan, StoredRanges, read_all};
 use super::record::ShownRecord;
-use super::schema_loader::{LoadedSchema, SchemaLoader};
+use super::schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader};
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{KafkaClient, ReaderNews, Visible};
-use ottla_schemas::{Framed, SchemaRef};
+use ottla_schemas::{Framed, JsonStyle, SchemaRef};
 use ottla_security::acl::Operation;
 
 const SAMPLED_PARTITIONS: PartitionIndex = 8;
@@ -50,31 +50,46 @@ impl KeySample {
     }
 
     /// Adds the schemas that the keys name and `schemas` lacks. They may belong to another subject, as in a copied
-    /// topic. Fails if most keys have a schema, and one cannot be loaded.
+    /// topic. Fails if most keys have a schema, and one cannot be loaded. Returns the reason why that is not known.
     pub async fn add_schemas(
         &self,
         schemas: &mut Vec<Arc<LoadedSchema>>,
         loader: &SchemaLoader,
         env: &Env,
         topic: &str,
-    ) -> Result<(), String> {
-        let (mut ids, subject) = (BTreeSet::from_iter(self.schema_ids()), KeyOrValue::Key.subject(topic));
-        ids.retain(|id| schemas.iter().all(|schema| schema.id != *id));
-        for id in ids {
-            let loaded = env.timeout(TIMEOUT, loader.named(id, &subject)).await;
-            let late = || Err("the schema registry did not respond in time".into());
-            match loaded.map_or_else(late, |it| it.map_err(String::from)) {
-                Ok(schema) => schemas.push(schema),
-                Err(why) if self.is_serialized() => {
+    ) -> Result<Option<String>, String> {
+        let subject = KeyOrValue::Key.subject(topic);
+        let mut ids = BTreeSet::from_iter(self.framed().map(|framed| (!framed.is_deliberate(), framed.schema)));
+        ids.retain(|(_, id)| schemas.iter().all(|schema| schema.id != *id));
+        for (is_guess, id) in ids {
+            let late = || Err(SchemaLoadFailure::Registry("the schema registry did not respond in time".into()));
+            match env.timeout(TIMEOUT, loader.named(id, &subject)).await.unwrap_or_else(late) {
+                Ok(schema) if !is_guess || self.all_fit(&schema) => schemas.push(schema),
+                Err(why) if !is_guess && self.is_serialized() => {
+                    let why = String::from(why);
                     return Err(format!(
                         "the keys in topic {topic} are serialized with schema {id}, which cannot be loaded: {why}"
                     ));
                 }
+                Err(SchemaLoadFailure::Registry(why)) if self.framed().count() * 2 > self.0.len() => {
+                    return Ok(Some(format!(
+                        "the keys in topic {topic} are either 64-bit numbers or serialized with schema {id}, which \
+                         cannot be loaded: {why}"
+                    )));
+                }
                 // Other binary keys can look as if they had a schema ID.
-                Err(_) => break,
+                _ => break,
             }
         }
-        Ok(())
+        Ok(None)
+    }
+
+    /// True if every key with this schema's ID is exactly one of its values.
+    fn all_fit(&self, schema: &LoadedSchema) -> bool {
+        self.framed().filter(|framed| framed.schema == schema.id).all(|framed| {
+            let (mut json, style) = (String::new(), JsonStyle::Readable);
+            schema.decode(style, &framed, &mut json).is_ok() && schema.is_whole(style, &framed, &json)
+        })
     }
 
     pub(super) async fn newest(client: &KafkaClient, topic: &str, count: PartitionIndex) -> Result<KeySample, String> {
@@ -87,12 +102,12 @@ impl KeySample {
 
     /// True if most keys start with a schema ID.
     pub fn is_serialized(&self) -> bool {
-        self.schema_ids().count() * 2 > self.0.len()
+        self.framed().filter(Framed::is_deliberate).count() * 2 > self.0.len()
     }
 
-    fn schema_ids(&self) -> impl Iterator<Item = SchemaRef> {
+    fn framed(&self) -> impl Iterator<Item = Framed<'_>> {
         let framed = self.0.iter().filter_map(|(key, _)| Framed::parse(key, None).ok());
-        framed.filter(Framed::is_deliberate).map(|framed| framed.schema)
+        framed.filter(|framed| matches!(framed.schema, SchemaRef::Id(1..)))
     }
 
     /// Compaction leaves the first offsets without records, so this takes the first records that each fetch returns.

@@ -192,19 +192,17 @@ impl LoadedSchema {
         self.messages.iter().skip(1).filter(|(_, indexes)| fits(indexes)).map(|(name, _)| &**name).collect()
     }
 
-    /// The bytes that this schema gives a key that a person typed: with the schema ID, and as the bare payload that
-    /// goes with an ID in a header. Returns `None` if the key does not fit, and fails if it fits several message types.
-    pub fn key_forms(&self, text: &str) -> Result<Option<[Vec<u8>; 2]>, String> {
+    /// The bytes that this schema gives the first of `values` that fits: with the schema ID, and as the bare payload
+    /// that goes with an ID in a header. Returns `None` if none fits, and fails if they fit several message types.
+    pub(super) fn key_forms(&self, values: &[Json]) -> Result<Option<[Vec<u8>; 2]>, String> {
         let first = [(String::new(), Vec::new())];
         let messages = if self.messages.is_empty() { &first[..] } else { &self.messages };
-        let values = [Json::parse(text).ok(), Some(Json::String(text.to_owned()))];
         let form = |indexes: &[i32], value: &Json| {
             let mut payload = Vec::new();
             self.encode(JsonStyle::Readable, value, indexes, &mut payload).ok()?;
             Some([[&self.id.prefix(self.schema_type, indexes)[..], &payload].concat(), payload])
         };
-        let mut forms =
-            messages.iter().filter_map(|(_, indexes)| values.iter().flatten().find_map(|value| form(indexes, value)));
+        let mut forms = messages.iter().filter_map(|(_, indexes)| values.iter().find_map(|value| form(indexes, value)));
         match (forms.next(), forms.next()) {
             (only, None) => Ok(only),
             _ => Err(format!(
