@@ -59,7 +59,9 @@ impl Config {
     /// Checks dynamic settings before they are stored: all that the scope will have, not only what changes. The error
     /// is Kafka's sentence.
     pub fn check_broker_dynamic(&self, scope: DynamicScope, values: &BTreeMap<String, String>) -> Result<(), String> {
-        let fixed = |name: &str| listener_key(name).is_none() && broker_row(name).is_some_and(|row| !row.dynamic());
+        // As in Kafka, Kafka's own settings are accepted with a listener prefix even if that has no effect.
+        let is_strict = |name: &str| listener_key(name).is_none_or(|key| key.starts_with("ottla."));
+        let fixed = |name: &str| is_strict(name) && broker_row(name).is_some_and(|row| !row.dynamic());
         refuse_any(values, &fixed, "Cannot update these configs dynamically")?;
         let secured = "These security configs can be dynamically updated only per-listener using the listener prefix";
         refuse_any(values, &is_key_or_trust_store, secured)?;

@@ -121,7 +121,7 @@ fn page(request: &SiteRequest, next: &str, user: &str, refused: Option<&WebError
                 p.muted { "Log in with your Kafka credentials. Your Kafka permissions also apply in the console." }
             } @else {
                 p { "To log in, open this page over HTTPS. If it already uses HTTPS, install a client certificate in \
-                    your browser." }
+                    your browser. The console does not support Kerberos." }
             }
         } }
     };

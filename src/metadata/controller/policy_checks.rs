@@ -4,6 +4,8 @@
 //! changes a replication factor, calls a function of this file after its other checks. Cancelling a reassignment is
 //! exempt, and so is adopting the topics in a tiered storage bucket: both must always be possible.
 
+use std::sync::Arc;
+
 use crate::controller::balancing::requests::run_factor_in;
 use crate::controller::round::Round;
 use crate::controller::tier;
@@ -63,7 +65,10 @@ pub(super) fn check_settings(
         ResourceKind::Topic => {
             let Some(policies) = round.policies() else { return Ok(()) };
             // Disabling tiered storage deletes the records that are only in the bucket.
-            if !tier::on_topic_settings(round.image(), name, next).is_empty() {
+            let has_runs = |topic: &Arc<Topic>| round.image().tier.has_runs(topic.id);
+            if !tier::on_topic_settings(round.image(), name, next).is_empty()
+                && round.image().topics.by_name(name).is_some_and(has_runs)
+            {
                 policies.check_deletion(name)?;
             }
             let with_own = |own: &SettingMap| TopicOutline { settings: own.clone(), ..TopicOutline::default() };

@@ -93,14 +93,22 @@ impl LiveTopic<'_> {
     }
 
     /// Makes `start` the first offset of a partition.
-    pub(super) async fn start_at(&self, partition: PartitionIndex, start: Offset) -> Result<(), ClientError> {
+    pub(super) async fn start_at(&self, partition: PartitionIndex, start: Offset) -> Result<(), String> {
         // The leader may not know yet that compaction is off, or a new leader what is committed.
-        let is_retriable =
-            |code| is_retriable(code) || matches!(code, ErrorCode::PolicyViolation | ErrorCode::OffsetOutOfRange);
+        let is_retriable = |code| is_retriable(code) || code == ErrorCode::OffsetOutOfRange;
         let client = self.client.with_retries(RetryPolicy { is_retriable, ..RetryPolicy::DEFAULT });
-        let deleted = client.delete_records(self.name, partition, start).await;
+        let is_retriable = |code| code == ErrorCode::PolicyViolation;
+        let briefly = RetryPolicy { is_retriable, attempts_max: 8, ..RetryPolicy::DEFAULT };
+        let deleted = briefly.run(client.env(), || client.delete_records(self.name, partition, start)).await;
         deleted.map_err(|error| {
-            error.about(format_args!("cannot set the start offset of {}-{partition} to {start}", self.name))
+            let advice = match error.code() {
+                ErrorCode::PolicyViolation => {
+                    ". The topic probably has deletion protection. Exclude it from that policy, and restore again"
+                }
+                _ => "",
+            };
+            let what = format!("cannot set the start offset of {}-{partition} to {start}", self.name);
+            String::from(error.about(format_args!("{what}"))) + advice
         })
     }
 
