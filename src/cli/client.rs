@@ -235,7 +235,9 @@ impl ClientProperties {
     pub(super) fn blame(&self, why: &str) -> String {
         let line = why.split([':', '=']).next().and_then(|key| self.lines.get(key));
         let line = line.map(|line| format!(" (line {line})")).unwrap_or_default();
-        self.file.as_ref().map_or_else(|| why.to_owned(), |file| format!("{}: {why}{line}", file.display()))
+        let is_default = why.starts_with("sasl.mechanism:") && self.get("sasl.mechanism").is_none();
+        let hint = if is_default { ". GSSAPI is the default; set sasl.mechanism to use another mechanism" } else { "" };
+        self.file.as_ref().map_or_else(|| why.to_owned(), |file| format!("{}: {why}{line}{hint}", file.display()))
     }
 }
 

@@ -397,9 +397,7 @@ mod tests {
         let java = JavaOptions::of(&[("KAFKA_OPTS".into(), "-Dadmin.pw=secret".into())]);
         assert_eq!(file.section("KafkaServer", &java).unwrap().unwrap()[0].option("user_admin"), Some("asecret/${"));
         let refused = |name: &str| file.section(name, &JavaOptions::default()).unwrap().unwrap_err().0;
-        assert!(
-            refused("KafkaServer").contains("user_admin refers to ${admin.pw}") && refused("Client").contains("Other")
-        );
+        assert!(refused("KafkaServer").contains("user_admin refers to ${NAME}") && refused("Client").contains("Other"));
         assert!(file.section("KafkaClient", &java).is_none());
         let twice = LoginFile::parse("A { }; A { };").unwrap();
         assert!(twice.section("A", &java).unwrap().unwrap_err().0.contains("duplicate section A"));

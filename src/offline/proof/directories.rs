@@ -99,7 +99,7 @@ impl<'a> DirectorySearch<'a> {
         });
         scanned.map_err(|failure| failure.0)?;
         if !is_sound || findings.iter().any(|finding| finding.severity == Severity::Damage) {
-            return Err("cannot verify the erasure because the directory is corrupt. To list the damage, run `ottla \
+            return Err("cannot verify the erasure because the directory is corrupt. For details, run `ottla \
                 verify` without --receipt"
                 .into());
         }
@@ -237,11 +237,9 @@ impl<'a> DirectorySearch<'a> {
             let stored = row.batch().ok_or("malformed row".to_owned()).and_then(|it| self.frozen.read(it));
             outcome = stored.and_then(|stored| match BatchHeader::parse(&stored) {
                 Ok(header) if ottla_records::crc_matches(&stored) => visit(&header, stored),
-                _ => {
-                    Err("cannot verify the erasure because a batch is corrupt. To list the damage, run `ottla verify` \
+                _ => Err("cannot verify the erasure because a batch is corrupt. For details, run `ottla verify` \
                         without --receipt"
-                        .into())
-                }
+                    .into()),
             });
             outcome.is_ok()
         });

@@ -120,8 +120,8 @@ impl KerberosExchange {
         let hash = u128::from_be_bytes(std::array::from_fn(|at| hash.as_ref()[at]));
         if !self.replays.lock().admit(&ticket.client, hash, proof.time_ms + acceptor.clock_skew_ms, now_ms) {
             return Ok(KerberosStep::Replayed(format!(
-                "principal {}: the Kerberos authenticator was already used (a possible replay attack), or is older than \
-                 the entries of a full replay cache",
+                "principal {}: the Kerberos authenticator was already used (a possible replay attack), or is older \
+                 than the entries of a full replay cache",
                 ticket.client
             )));
         }

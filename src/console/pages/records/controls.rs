@@ -31,7 +31,9 @@ pub(super) fn records_page(visit: &Visit) -> ConsolePage {
                 summary.button { "Download" }
                 div.card {
                     a href=(download.clone().with("decode", true)) aria-describedby="hint-decoded" { "Decoded" }
-                    small #hint-decoded { "Matching records of the selected partitions as JSON Lines, decoded as shown here" }
+                    small #hint-decoded {
+                        "Matching records of the selected partitions as JSON Lines, decoded as shown here"
+                    }
                     a href=(download) aria-describedby="hint-raw" { "Raw" }
                     small #hint-raw { "The stored bytes, in the format that " code { "ottla produce --json" } " reads" }
                 }

@@ -156,7 +156,7 @@ impl fmt::Display for ComparisonReport {
         let offsets = counted(self.equal_group_offsets, "group offset");
         writeln!(
             f,
-            "Identical in both clusters: {records} ({by_bytes} of them in byte-identical batches) and {offsets}."
+            "Identical in both clusters: {records} and {offsets}. Of the records, {by_bytes} match byte for byte."
         )?;
         write!(f, "{}.", self.verdict())
     }
