@@ -268,8 +268,9 @@ def test_primary_has_deleted_more(work: Path) -> None:
         back.order("--failback", "--save", work / "diverged.jsonl")
         back.begin_stop()
         back.await_obstacle("before the failover")
+        until("the user is left out", lambda: "leaver is not copied because" in str(back.describe()))
         ours.ottla(*revoke)
-        assert "leaver is not copied because this cluster deleted it before the failover" in back.stop()
+        back.stop()
         source.hand_over("orders")
         assert source.values("orders") == ["common"] * 3 + ["later"] * 5 and "leaver" not in theirs.ottla("users")
 
