@@ -34,6 +34,13 @@ var codecs = map[string]kgo.CompressionCodec{
 func main() {
 	harness.Follow(follow)
 	harness.LogIn(logIn)
+	if slices.Contains(os.Args[1:], "delay") {
+		if err := produceDelayed(); err != nil {
+			fmt.Println(err)
+			os.Exit(1)
+		}
+		return
+	}
 	client, err := newClient()
 	if err != nil {
 		fmt.Println("check client failed", err)

@@ -8,7 +8,7 @@
 //! Main modules:
 //! * `framing`: the wire format of the private API.
 //! * `nodes`, `clients`, `groups`, `transactions`, `loads`, `refusals`: diagnostics.
-//! * `balancing`, `tier`, `upgrade`, `roles`: the status of those features.
+//! * `balancing`, `delays`, `tier`, `upgrade`, `roles`: the status of those features.
 //! * `damage`, `mirrors`, `orders`: commands to skip corrupt records, control mirrors, and start erasure and key jobs.
 //!
 //! Invariants:
@@ -21,6 +21,7 @@
 pub mod balancing;
 pub mod clients;
 pub mod damage;
+pub mod delays;
 pub mod framing;
 pub mod group_pages;
 pub mod groups;

@@ -12,6 +12,7 @@ use kafka_protocol::messages::incremental_alter_configs_request::AlterableConfig
 use crate::config_changes::{broker_changes, changes, check_form};
 use crate::config_views::resource;
 use crate::context::Context;
+use crate::delay_topics::authorize_change;
 use crate::forward;
 use crate::forwarded_alterations::forward_alterations;
 use crate::gated_requests;
@@ -55,6 +56,7 @@ pub async fn alter(ctx: &Context, asked: &[RequestedAlteration<'_>], validate_on
             return Ok(None);
         }
         let alteration = alteration(ctx, &image, asked, changes)?;
+        authorize_change(ctx, &alteration)?;
         gated_requests::check_alteration(ctx, &image, &alteration)?;
         admit_settings(ctx, &alteration, &mut added_bytes)?;
         Ok(Some(alteration))

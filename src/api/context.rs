@@ -23,6 +23,7 @@ use crate::schema_check::SchemaCheck;
 use crate::stats::ApiStats;
 use crate::throttling::{RequestTime, ThrottledUntil};
 use crate::translate::address;
+use ottla_admin::delays::DelayedPartition;
 use ottla_base::env::{Env, ReusedTimer};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicIdPartition};
@@ -78,6 +79,8 @@ pub struct Services {
     pub node_reporter: OnceLock<NodeReporter>,
     /// Set once, when the broker starts.
     pub mirrors: OnceLock<MirrorDesk>,
+    /// Set once, when the broker starts.
+    pub(crate) delays: OnceLock<Box<dyn Fn() -> Vec<DelayedPartition> + Send + Sync>>,
     /// Set by `ottla dev` only.
     pub faults: OnceLock<Arc<RequestFaults>>,
     pub quotas: Arc<Quotas>,
@@ -135,6 +138,7 @@ impl Services {
             schema_check: OnceLock::new(),
             node_reporter: OnceLock::new(),
             mirrors: OnceLock::new(),
+            delays: OnceLock::new(),
             faults: OnceLock::new(),
             quotas: Quotas::new(&handles.env, settings.broker()),
             refusals: Arc::new(Refusals::new(&handles.env)),

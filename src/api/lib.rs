@@ -31,6 +31,7 @@ mod client_tracking;
 pub mod config_changes;
 pub mod config_views;
 pub mod context;
+mod delay_topics;
 mod delegation_tokens;
 mod denials;
 mod departures;
@@ -74,6 +75,7 @@ mod transactional_batches;
 pub mod translate;
 
 pub use context::{Connection, Context, ServiceParts, Services};
+pub use delay_topics::{DELAY_SERVICE, delayed_partitions, report_delays_with};
 pub use features::{SupportedFeature, supported_features};
 pub use in_process::in_process_client;
 pub use job_archive::keep_job_archive;

@@ -7,6 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::Context;
+use crate::delay_topics::{check_group, check_transactional_id};
 use crate::offset_commits::CheckedOffsets;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{ProducerId, TopicIdPartition};
@@ -61,6 +62,7 @@ pub(crate) fn admit_transaction(
 }
 
 pub(crate) async fn admit_transactional_id(ctx: &Context, id: &str) -> Result<(), ApiError> {
+    check_transactional_id(ctx, id)?;
     let (state, coordinator) = (&ctx.services.env.memory().producers, &ctx.services.transactions.coordinator);
     if state.is_ample() || !matches!(coordinator.send(id, DescribeTransaction(id.into())).await, Ok(None)) {
         return Ok(());
@@ -79,11 +81,12 @@ pub(crate) async fn admit_member(
     if !state.is_ample() && (is_new || offered_bytes > USUAL_OFFER_BYTES) {
         admit(ctx, state, "group members", MEMBER_BYTES + offered_bytes)?;
     }
-    if is_new { admit_group(ctx, group).await } else { Ok(()) }
+    if is_new { admit_group(ctx, group).await } else { check_group(ctx, group) }
 }
 
 /// Rejects a request that would create `group` if there is no memory for it.
 pub(crate) async fn admit_group(ctx: &Context, group: &str) -> Result<(), ApiError> {
+    check_group(ctx, group)?;
     let state = &ctx.services.env.memory().groups;
     if state.is_ample() {
         return Ok(());
@@ -96,6 +99,10 @@ pub(crate) async fn admit_group(ctx: &Context, group: &str) -> Result<(), ApiErr
 
 /// Takes the partitions for which `group` has no offset out of a commit if there is no memory for them.
 pub(crate) async fn admit_offsets(ctx: &Context, group: &str, mut offsets: CheckedOffsets) -> CheckedOffsets {
+    if let Err(rejected) = check_group(ctx, group) {
+        offsets.reject(rejected.code, |_, _| true);
+        return offsets;
+    }
     let state = &ctx.services.env.memory().groups;
     if state.is_ample() {
         return offsets;

@@ -3,6 +3,7 @@
 //! Invariant: one creation of a topic runs at a time, however many members miss it.
 
 use crate::context::Context;
+use ottla_config::queues::DELAY_TARGET;
 use ottla_coordinator::group::streams_records::InternalTopicValue;
 use ottla_metadata::{MutationQuota, NewTopic};
 
@@ -18,6 +19,10 @@ impl Context {
             missing.iter().map(|topic| &*topic.name).filter(|name| !rights.may_create_topic(name)).collect();
         if !denied.is_empty() {
             return format!("; Unauthorized to CREATE on topics {}.", denied.join(", "));
+        }
+        // The member that creates a topic need not be the one that declared its settings.
+        if let Some(topic) = missing.iter().find(|it| it.configs.iter().any(|config| &*config.key == DELAY_TARGET)) {
+            return format!("; Creation failed: {} (an internal topic cannot have {DELAY_TARGET}).", topic.name);
         }
         let services = &self.services;
         let claimed = missing.iter().filter_map(|topic| Some((services.topics.in_creation.claim(&topic.name)?, topic)));

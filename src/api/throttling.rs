@@ -14,6 +14,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::context::Context;
+use crate::delay_topics::DELAY_SERVICE;
 use ottla_base::env::Env;
 use ottla_broker::quotas::{Measured, Quotas, Resource};
 use ottla_metadata::MutationQuota;
@@ -168,7 +169,11 @@ impl Context {
         }
     }
 
+    /// Delayed delivery works for all users, who would share one account. Their records were measured when produced.
     fn measured(&self, resource: Resource) -> Option<Measured> {
+        if self.principal.is_service() && &*self.principal.name == DELAY_SERVICE {
+            return None;
+        }
         self.services.quotas.measured(resource, &self.principal.name, &self.request.client_id)
     }
 

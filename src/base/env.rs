@@ -23,7 +23,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::os::unix::fs::MetadataExt;
 use std::path::Path;
 use std::pin::Pin;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, AtomicUsize, Ordering};
 use std::sync::{Arc, OnceLock, mpsc};
 use std::task::{Poll, Waker};
 use std::time::Duration;
@@ -80,7 +80,7 @@ pub trait Net: Send + Sync {
 enum Wall {
     System,
     /// The wall-clock time at a monotonic instant. It advances with tokio's clock, which may be paused.
-    From(WallMillis, Instant),
+    From(AtomicI64, Instant),
 }
 
 struct Inner {
@@ -137,7 +137,7 @@ impl Env {
 
     /// A simulated world: every number drawn comes from `seed`, the wall clock starts at `wall_start_ms`.
     pub fn simulated(seed: u64, wall_start_ms: WallMillis, net: Arc<dyn Net>) -> Env {
-        Env::build(Wall::From(wall_start_ms, Instant::now()), ChaCha12Rng::seed_from_u64(seed), net, true)
+        Env::build(Wall::From(wall_start_ms.into(), Instant::now()), ChaCha12Rng::seed_from_u64(seed), net, true)
     }
 
     fn build(wall: Wall, rng: ChaCha12Rng, net: Arc<dyn Net>, simulated: bool) -> Env {
@@ -186,12 +186,19 @@ impl Env {
 
     /// Wall-clock now, in milliseconds since the epoch.
     pub fn wall_ms(&self) -> WallMillis {
-        match self.0.wall {
+        match &self.0.wall {
             Wall::System => {
                 let since_epoch = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
                 since_epoch.map_or(0, |elapsed| elapsed.as_millis() as i64)
             }
-            Wall::From(start_ms, start) => start_ms + start.elapsed().as_millis() as i64,
+            Wall::From(start_ms, start) => start_ms.load(Ordering::Relaxed) + start.elapsed().as_millis() as i64,
+        }
+    }
+
+    /// Makes a simulated wall clock jump. It has no effect on the system's clock.
+    pub fn shift_wall_clock(&self, by_ms: i64) {
+        if let Wall::From(start_ms, _) = &self.0.wall {
+            start_ms.fetch_add(by_ms, Ordering::Relaxed);
         }
     }
 

@@ -192,6 +192,14 @@ pub mod internal_topics {
 /// The topic with the completed orders that have left the cluster metadata. Only brokers write it.
 pub const JOB_ARCHIVE_TOPIC: &str = "__ottla_orders";
 
+/// The start of the group IDs and transactional IDs with which brokers deliver the records of delay topics.
+pub const DELAY_GROUP_PREFIX: &str = "__ottla_delay.";
+
+/// The group whose offsets say which records of a delay topic have been delivered.
+pub fn delay_group(topic: &str) -> String {
+    format!("{DELAY_GROUP_PREFIX}{topic}")
+}
+
 /// Longest topic name (`Topic.MAX_NAME_LENGTH`).
 pub const TOPIC_NAME_LENGTH_MAX: usize = 249;
 

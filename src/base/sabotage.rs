@@ -132,49 +132,49 @@ pub enum RepairSabotage {
     CopiesForgotten,
 }
 
-#[cfg(feature = "sabotage")]
-mod chosen {
-    use std::cell::Cell;
-
-    use super::{RepairSabotage, Sabotage};
-
-    thread_local! {
-        static CHOSEN: Cell<Option<Sabotage>> = const { Cell::new(None) };
-        static CHOSEN_IN_REPAIR: Cell<Option<RepairSabotage>> = const { Cell::new(None) };
-    }
-
-    /// As [`choose`].
-    pub fn choose_in_repair(fault: Option<RepairSabotage>) {
-        CHOSEN_IN_REPAIR.set(fault);
-    }
-
-    pub fn on_in_repair(fault: RepairSabotage) -> bool {
-        CHOSEN_IN_REPAIR.get() == Some(fault)
-    }
-
-    /// Switches one fault on for this thread, or all off.
-    pub fn choose(fault: Option<Sabotage>) {
-        CHOSEN.set(fault);
-    }
-
-    pub fn on(fault: Sabotage) -> bool {
-        CHOSEN.get() == Some(fault)
-    }
+/// A deliberate fault in delayed delivery.
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+pub enum DelaySabotage {
+    /// Records are delivered shortly before they are due.
+    DeliveredEarly,
+    /// A transaction with an unknown outcome is taken as committed.
+    CommitAssumed,
+    /// A transaction with an unknown outcome is taken as aborted.
+    AbortAssumed,
+    /// A record that is due before the last delivery is taken as delivered.
+    LateRecordSkipped,
+    /// Retention may delete the records that are waiting.
+    WaitingRecordsReleased,
 }
 
-#[cfg(feature = "sabotage")]
-pub use chosen::{choose, choose_in_repair, on, on_in_repair};
+macro_rules! switches {
+    ($($fault:ident: $chosen:ident $choose:ident $on:ident;)*) => {$(
+        #[cfg(feature = "sabotage")]
+        thread_local!(static $chosen: std::cell::Cell<Option<$fault>> = const { std::cell::Cell::new(None) });
 
-/// True if `fault` is switched on.
-#[cfg(not(feature = "sabotage"))]
-#[inline(always)]
-pub const fn on(_fault: Sabotage) -> bool {
-    false
+        /// Switches one fault on for this thread, or all off.
+        #[cfg(feature = "sabotage")]
+        pub fn $choose(fault: Option<$fault>) {
+            $chosen.set(fault);
+        }
+
+        /// True if `fault` is switched on.
+        #[cfg(feature = "sabotage")]
+        pub fn $on(fault: $fault) -> bool {
+            $chosen.get() == Some(fault)
+        }
+
+        /// True if `fault` is switched on.
+        #[cfg(not(feature = "sabotage"))]
+        #[inline(always)]
+        pub const fn $on(_fault: $fault) -> bool {
+            false
+        }
+    )*};
 }
 
-/// As [`on`].
-#[cfg(not(feature = "sabotage"))]
-#[inline(always)]
-pub const fn on_in_repair(_fault: RepairSabotage) -> bool {
-    false
+switches! {
+    Sabotage: CHOSEN choose on;
+    RepairSabotage: CHOSEN_IN_REPAIR choose_in_repair on_in_repair;
+    DelaySabotage: CHOSEN_IN_DELAY choose_in_delay on_in_delay;
 }

@@ -20,8 +20,10 @@ pub const LEVEL_PACKED_ROWS: i16 = 3;
 pub const LEVEL_TIER_INDEXES: i16 = 4;
 /// Topic policies: every node enforces `ottla.topic.policies`. No stored format changes.
 pub const LEVEL_TOPIC_POLICIES: i16 = 5;
+/// Delay topics, and the back-off of share groups. No stored format changes.
+pub const LEVEL_QUEUES: i16 = 6;
 /// The highest level that this binary supports. New clusters start at it.
-pub const LATEST_LEVEL: i16 = LEVEL_TOPIC_POLICIES;
+pub const LATEST_LEVEL: i16 = LEVEL_QUEUES;
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
 

@@ -121,7 +121,7 @@ impl ConsoleProducerArgs {
             None => None,
         };
         let meaning = LineMeaning::Kafka(Box::new(KafkaLineReader::new(reader, warn)?));
-        let format = LineFormat { rules: LineRules::Java, meaning, partition: None, headers: Vec::new() };
+        let format = LineFormat { rules: LineRules::Java, meaning, partition: None, headers: Vec::new(), delay: None };
         let given = [&*self.producer_property, &*self.command_property].concat();
         check_given(&given)?;
         let file = self.command_config.as_deref().or(self.producer_config.as_deref());

@@ -17,9 +17,12 @@ use super::stalls::{INTERRUPTIBLE, watching_stalls};
 use super::streaming::{CODECS, codec_named, complain, run_stream, separator, until_signal, warn};
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
-use ottla_client::KafkaClient;
+use ottla_client::facts::delay_overview;
+use ottla_client::{ConfigResource, KafkaClient};
+use ottla_config::queues::DELAY_TARGET;
 use ottla_records::Header;
 use ottla_schemas::JsonStyle;
+use ottla_tools::quantities::parse_span_ms;
 use ottla_tools::records::{
     InputChecks, KeyOrValue, LineFormat, LineHandling, LineMeaning, LineRules, PartSchema, Partitioner, RecordEncoder,
     StopRequest, TopicProducer, produce_lines,
@@ -45,6 +48,7 @@ const SUBJECT_CHECK_TIMEOUT: Duration = Duration::from_secs(1);
   ottla produce orders --file orders.txt --key-separator : --header source=import
   echo '{"key":"o-17","value":{"total":12.50},"headers":{"trace":"a1"}}' | ottla produce orders --json
   echo '{"amount":12.50,"day":"2026-02-05"}' | ottla produce payments --encode
+  echo reminder | ottla produce orders.later --delay 10m
   echo o-17 | ottla produce orders --tombstones
   ottla consume orders --until end --json | ottla produce orders-copy --json"#)]
 pub(super) struct ProduceArgs {
@@ -66,6 +70,11 @@ pub(super) struct ProduceArgs {
     /// Add this header to every record; can be repeated.
     #[arg(long, short = 'H', value_name = "NAME=VALUE", value_parser = header)]
     header: Vec<Header>,
+
+    /// Deliver each record after this duration, such as 30s or 2h. The topic must be a delay topic, which means that it
+    /// has the setting ottla.delay.target. Adds the header ottla.deliver.at.
+    #[arg(long, value_name = "DURATION", value_parser = delay_ms)]
+    delay: Option<i64>,
 
     /// Produce every record to this partition.
     #[arg(long, short, value_name = "N", value_parser = clap::value_parser!(i32).range(0..))]
@@ -157,6 +166,9 @@ impl ProduceArgs {
             None => Box::new(io::stdin()),
         };
         let client = self.client.connect(env).await?.with_retries(INTERRUPTIBLE);
+        if self.delay.is_some() {
+            Box::pin(check_delay_topic(&client, self.topic.name())).await?;
+        }
         let handling = Box::pin(self.handling(&client)).await?;
         let is_new = client.topic(self.topic.name()).await.is_ok_and(|found| found.is_none());
         let mut producer = TopicProducer::open(&client, self.topic.name(), codec_named(&self.compression)).await?;
@@ -204,7 +216,7 @@ impl ProduceArgs {
             let found = client.env().timeout(SUBJECT_CHECK_TIMEOUT, exists).await.flatten();
             checks.subject = found.map(|_| subject);
         }
-        Ok(LineHandling { format: self.format(), encoder, checks: Some(checks) })
+        Ok(LineHandling { format: self.format(client.env()), encoder, checks: Some(checks) })
     }
 
     async fn encoder(&self, client: &KafkaClient) -> Result<RecordEncoder, String> {
@@ -247,7 +259,7 @@ impl ProduceArgs {
         Ok(encoder)
     }
 
-    fn format(&self) -> LineFormat {
+    fn format(&self, env: &Env) -> LineFormat {
         let meaning = match self.key_separator.clone() {
             Some(separator) => LineMeaning::KeyAndValue { separator, empty_is_tombstone: self.tombstones },
             None if self.json => LineMeaning::Json { keeps_partition: !self.ignore_partitions },
@@ -255,8 +267,37 @@ impl ProduceArgs {
             None => LineMeaning::Value(self.key.clone().map(Into::into)),
         };
         let rules = if self.exact { LineRules::Exact } else { LineRules::Saved };
-        LineFormat { rules, meaning, partition: self.partition, headers: self.header.clone() }
+        LineFormat {
+            rules,
+            meaning,
+            partition: self.partition,
+            headers: self.header.clone(),
+            delay: self.delay.map(|ms| (env.clone(), ms)),
+        }
     }
+}
+
+/// In any other topic, consumers would get the records at once.
+async fn check_delay_topic(client: &KafkaClient, topic: &str) -> Result<(), String> {
+    let no_target = format!("--delay: topic {topic} is not a delay topic, because it has no {DELAY_TARGET}");
+    client.topic(topic).await?.ok_or_else(|| format!("--delay: topic {topic} does not exist"))?;
+    match client.describe_configs(&ConfigResource::Topic(topic.to_owned())).await {
+        Ok(settings) => {
+            let target = settings.iter().flatten().find(|it| it.effective.name == DELAY_TARGET);
+            target
+                .and_then(|it| it.effective.value.as_deref())
+                .filter(|it| !it.trim().is_empty())
+                .map(drop)
+                .ok_or(no_target)
+        }
+        Err(_) if delay_overview(client, topic, 0).await.is_ok_and(|found| found.is_some()) => Ok(()),
+        Err(why) => Err(format!("--delay: cannot verify that {topic} is a delay topic: {}", String::from(why))),
+    }
+}
+
+fn delay_ms(text: &str) -> Result<i64, &'static str> {
+    let has_unit = text == "0" || text.parse::<i64>().is_err();
+    parse_span_ms(text).filter(|ms| *ms >= 0 && has_unit).ok_or("expected a duration with a unit, such as 30s or 2h")
 }
 
 fn header(text: &str) -> Result<Header, &'static str> {

@@ -14,8 +14,10 @@ use super::output::print_json;
 use super::progress::with_progress;
 use super::{print_error, print_line, refuse};
 use ottla_admin::jobs::JobPageInquiry;
+use ottla_base::ids::delay_group;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_jobs;
+use ottla_config::queues::DELAY_TARGET;
 use ottla_offline::{TopicBackup, apply_job};
 use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 
@@ -69,6 +71,10 @@ impl RestoreTopic {
     }
 
     pub(super) fn run(&self, load: LoadConfig<'_>) -> ExitCode {
+        if self.settings.iter().any(|(key, _)| key == DELAY_TARGET) {
+            let why = "would start delivery before the delivered records are known. Set it after the restore";
+            return refuse(&format!("restore-topic: --set {DELAY_TARGET} {why}"), 2);
+        }
         let keys = match self.rings.keys_of(&self.backups, load) {
             Ok(keys) => keys,
             Err(why) => return refuse(&format!("restore-topic: {why}"), 2),
@@ -84,6 +90,7 @@ impl RestoreTopic {
             let restored = async {
                 let mut backup = TopicBackup::open_with_keys(&self.backups, &self.topic, !self.no_groups, &keys)?;
                 leave_out_erased(&client, &mut backup, [&self.topic, self.name()]).await?;
+                pause_delivery(&mut backup, (&self.topic, self.name()));
                 backup.settings.extend(self.settings.iter().cloned());
                 total_bytes.store(backup.logs.iter().map(|log| log.bytes).sum(), Ordering::Relaxed);
                 Ok((TopicRestore::new(client.clone(), &backup, self.name(), &done_bytes).run().await?, backup))
@@ -123,6 +130,19 @@ impl RestoreTopic {
             1,
         )
     }
+}
+
+/// The backup of a delay topic has records that were delivered since, so the operator decides when it delivers again.
+fn pause_delivery(backup: &mut TopicBackup, (old_name, new_name): (&str, &str)) {
+    let cursor = backup.groups.remove(&*delay_group(old_name));
+    let since = if cursor.is_some() { " after the backup" } else { "" };
+    backup.groups.extend(cursor.map(|cursor| (delay_group(new_name).into(), cursor)));
+    let Some(target) = backup.settings.remove(DELAY_TARGET) else { return };
+    backup.settings.extend(["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned())));
+    backup.notes.push(format!(
+        "this delay topic is restored without its target, and with unlimited retention unless --set overrides it. To \
+         resume delivery, set {DELAY_TARGET}={target}. Records that were delivered{since} will be delivered again"
+    ));
 }
 
 /// The restored topic gets a new id, to which the cluster's jobs do not apply. `names` are the old and the new one.

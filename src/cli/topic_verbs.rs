@@ -6,14 +6,15 @@ use clap::Subcommand;
 use serde_json::json;
 
 use super::client::ClientArgs;
-use super::denials;
 use super::grammar::TopicListArgs;
 use super::output::{print_json, print_table, warn_of_silent};
 use super::topic_changes::{AlterTopicsArgs, CreateTopicsArgs, DeleteRecordsArgs, DeleteTopicsArgs, TopicChange};
-use super::{print_error, print_line};
+use super::{denials, print_error, print_line};
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, PartitionIndex};
-use ottla_base::phrases::{byte_size, printable};
+use ottla_base::phrases::{byte_size, printable, time_span};
+use ottla_base::timestamps::timestamp_text;
+use ottla_client::facts::{DelayOverview, delay_overview};
 use ottla_client::{ClientError, KafkaClient, PartitionName, TopicDescription, Visible};
 
 #[derive(Subcommand)]
@@ -111,6 +112,7 @@ async fn describe(client: &KafkaClient, topic: &TopicDescription, json: bool) {
         None => listed_offsets(client, topic).await,
     };
     let (start, end) = (|index| Some(offsets.get(&index)?.0), |index| Some(offsets.get(&index)?.1));
+    let delay = delay_overview(client, &topic.name, topic.partitions.len()).await.ok().flatten();
     if json {
         let partitions = topic.partitions.iter().map(|it| {
             json!({
@@ -119,7 +121,8 @@ async fn describe(client: &KafkaClient, topic: &TopicDescription, json: bool) {
             })
         });
         let partitions: Vec<_> = partitions.collect();
-        return print_json(&json!({"topic": topic.name, "health": topic.health().word(), "partitions": partitions}));
+        let health = topic.health().word();
+        return print_json(&json!({"topic": topic.name, "health": health, "partitions": partitions, "delay": delay}));
     }
     let ids = |ids: &[BrokerId]| ids.iter().map(BrokerId::to_string).collect::<Vec<_>>().join(",");
     let rows = topic.partitions.iter().map(|it| {
@@ -130,6 +133,17 @@ async fn describe(client: &KafkaClient, topic: &TopicDescription, json: bool) {
     });
     let headings = ["PARTITION", "LEADER", "REPLICAS", "ISR", "START", "END", "SIZE"];
     print_table(&headings[..6 + usize::from(loads.is_some())], rows);
+    delay.iter().for_each(print_delay);
+}
+
+fn print_delay(delay: &DelayOverview) {
+    print_line(format!("\nDelivers to {} when records are due:", printable(&delay.target)));
+    let rows = delay.partitions.iter().map(|it| {
+        let (next_due, lateness) = (it.next_due_ms.map(timestamp_text), it.lateness_ms.map(time_span));
+        vec![it.partition.to_string(), or_dash(it.waiting), or_dash(next_due), or_dash(lateness)]
+    });
+    print_table(&["PARTITION", "WAITING", "NEXT DUE", "LATENESS"], rows);
+    delay.problems.iter().for_each(|problem| print_line(format!("Problem: {}.", printable(problem))));
 }
 
 /// The start and the end of the partitions whose leaders answer.

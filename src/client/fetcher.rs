@@ -27,7 +27,7 @@ pub(crate) const THROTTLED_TIME_MAX: Duration = Duration::from_secs(300);
 pub(crate) const FETCH_VERSIONS: RangeInclusive<i16> = 4..=10;
 pub(crate) const FETCH_BYTES: i32 = 1 << 20;
 /// How long the leader waits for records at the end of a partition.
-const FETCH_WAIT_MS: i32 = 500;
+const FETCH_WAIT: Duration = Duration::from_millis(500);
 /// The same in a fetch of many partitions. Short, because a request for offsets may wait behind the fetch.
 const SHARED_FETCH_WAIT_MS: i32 = 200;
 pub(crate) const CONSUMER: BrokerId = BrokerId(-1);
@@ -43,6 +43,13 @@ pub enum Visible {
     Everything = 0,
     /// `read_committed`: everything below the first open transaction.
     Committed = 1,
+}
+
+/// How much a fetch asks for, and how long the leader waits at the end of the partition.
+#[derive(Clone, Copy, Debug)]
+pub struct FetchSize {
+    pub bytes: i32,
+    pub wait: Duration,
 }
 
 /// The response to one fetch.
@@ -98,34 +105,8 @@ impl KafkaClient {
         from: Offset,
         visible: Visible,
     ) -> Result<Option<FetchedBatches>, ClientError> {
-        let asked = stored_batches(partition).with_fetch_offset(from).with_partition_max_bytes(FETCH_BYTES);
-        let asked = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![asked]);
-        let request = FetchRequest::default()
-            .with_replica_id(CONSUMER)
-            .with_max_wait_ms(FETCH_WAIT_MS)
-            .with_min_bytes(1)
-            .with_max_bytes(FETCH_BYTES)
-            .with_isolation_level(visible as i8)
-            .with_session_epoch(-1)
-            .with_topics(vec![asked]);
-        let read = |response: FetchResponse| {
-            let subject = format_args!("{topic}-{partition}");
-            Refusal::check(response.error_code, subject)?;
-            if let Some(time) = throttle_time(&response) {
-                return Ok(Err(time));
-            }
-            let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
-            let found = found.ok_or_else(|| Refusal::missing(subject))?;
-            FetchedBatches::of(found, subject).map(Ok)
-        };
-        let began = self.env().now();
-        loop {
-            match self.call(Destination::Leader(topic, partition), FETCH_VERSIONS, &request, read).await? {
-                Ok(fetched) => return Ok(fetched),
-                Err(_) if self.env().now() > began + THROTTLED_TIME_MAX => return Err(starved()),
-                Err(throttle_time) => self.env().sleep(throttle_time).await,
-            }
-        }
+        let size = FetchSize { bytes: FETCH_BYTES, wait: FETCH_WAIT };
+        fetch_within(self, &PartitionName::new(topic, partition), from, visible, size).await
     }
 
     /// One fetch of some partitions from their leader, in one attempt. `None` for an offset that is out of range.
@@ -217,6 +198,45 @@ impl KafkaClient {
             Refusal::check(found.error_code, subject).map(|()| (found.offset, found.timestamp))
         });
         listed.await
+    }
+}
+
+/// As [`KafkaClient::fetch`], with another size.
+pub async fn fetch_within(
+    client: &KafkaClient,
+    name: &PartitionName,
+    from: Offset,
+    visible: Visible,
+    size: FetchSize,
+) -> Result<Option<FetchedBatches>, ClientError> {
+    let (topic, partition) = (name.topic.as_str(), name.partition);
+    let asked = stored_batches(partition).with_fetch_offset(from).with_partition_max_bytes(size.bytes);
+    let asked = FetchTopic::default().with_topic(text(topic).into()).with_partitions(vec![asked]);
+    let request = FetchRequest::default()
+        .with_replica_id(CONSUMER)
+        .with_max_wait_ms(i32::try_from(size.wait.as_millis()).unwrap_or(i32::MAX))
+        .with_min_bytes(1)
+        .with_max_bytes(size.bytes)
+        .with_isolation_level(visible as i8)
+        .with_session_epoch(-1)
+        .with_topics(vec![asked]);
+    let read = |response: FetchResponse| {
+        let subject = format_args!("{topic}-{partition}");
+        Refusal::check(response.error_code, subject)?;
+        if let Some(time) = throttle_time(&response) {
+            return Ok(Err(time));
+        }
+        let found = response.responses.into_iter().flat_map(|topic| topic.partitions).next();
+        let found = found.ok_or_else(|| Refusal::missing(subject))?;
+        FetchedBatches::of(found, subject).map(Ok)
+    };
+    let began = client.env().now();
+    loop {
+        match client.call(Destination::Leader(topic, partition), FETCH_VERSIONS, &request, read).await? {
+            Ok(fetched) => return Ok(fetched),
+            Err(_) if client.env().now() > began + THROTTLED_TIME_MAX => return Err(starved()),
+            Err(throttle_time) => client.env().sleep(throttle_time).await,
+        }
     }
 }
 

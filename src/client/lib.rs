@@ -3,6 +3,7 @@
 //!
 //! ```text
 //!  consumer                              a group consumer and its positions
+//!  transactions                          writes to a partition and commits an offset, atomically
 //!  topic_reader                          reads many partitions at full speed, without a group
 //!  producer  fetcher  offsets  admin     the client operations
 //!  leaders   placement                   groups partitions into one request per leader; maps keys to partitions
@@ -42,6 +43,7 @@ mod routes;
 mod tests;
 mod text;
 mod topic_reader;
+mod transactions;
 mod transport;
 mod versions;
 
@@ -59,7 +61,7 @@ pub use consumer::{
     TopicInterest, matching_within, take_within,
 };
 pub use error::{BrokerAddress, ClientError, Refusal};
-pub use fetcher::{EARLIEST, FetchedBatches, LATEST, Visible};
+pub use fetcher::{EARLIEST, FetchSize, FetchedBatches, LATEST, Visible, fetch_within};
 pub use leaders::PartitionName;
 pub use login::connector;
 pub use metadata::check_auto_created;
@@ -75,5 +77,6 @@ pub use retry::{Backoff, RetryPolicy, is_retriable};
 pub use routes::{CoordinatorType, Destination, Routes};
 pub use text::text;
 pub use topic_reader::{FetchedRun, ReadRange, ReaderNews, TopicReader};
+pub use transactions::{TransactionalProducer, end_of_epoch, stable_offset};
 pub use transport::{EncodedRequest, Transport};
 pub use versions::Versions;

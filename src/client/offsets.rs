@@ -29,21 +29,7 @@ impl KafkaClient {
         topic: &str,
         partition: PartitionIndex,
     ) -> Result<CommittedOffset, ClientError> {
-        let asked = OffsetFetchRequestTopic::default().with_name(text(topic).into());
-        let asked = asked.with_partition_indexes(vec![partition]);
-        let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(vec![asked]));
-        // From version 8 on, groups come in a list.
-        let committed =
-            self.call(Destination::Coordinator(CoordinatorType::Group, group), 2..=7, &request, |response| {
-                Refusal::check(response.error_code, format_args!("group {group}"))?;
-                let subject = format_args!("group {group}: {topic}-{partition}");
-                let found = response.topics.iter().flat_map(|topic| &topic.partitions).next();
-                let found = found.ok_or_else(|| Refusal::missing(subject))?;
-                Refusal::check(found.error_code, subject)?;
-                let metadata = found.metadata.as_deref().unwrap_or_default().to_owned();
-                Ok(CommittedOffset { partition, offset: found.committed_offset, metadata })
-            });
-        committed.await
+        fetch_offset(self, group, (topic, partition), false).await
     }
 
     /// Commits offsets, without leader epochs, for a group that has no members. They are kept for `retention`, or else
@@ -81,4 +67,28 @@ impl KafkaClient {
         });
         committed.await
     }
+}
+
+/// With `is_stable`, the coordinator returns `UnstableOffsetCommit` while a transaction may change the offset.
+pub(crate) async fn fetch_offset(
+    client: &KafkaClient,
+    group: &str,
+    (topic, partition): (&str, PartitionIndex),
+    is_stable: bool,
+) -> Result<CommittedOffset, ClientError> {
+    let asked = OffsetFetchRequestTopic::default().with_name(text(topic).into());
+    let asked = asked.with_partition_indexes(vec![partition]);
+    let request = OffsetFetchRequest::default().with_group_id(text(group).into()).with_topics(Some(vec![asked]));
+    let request = request.with_require_stable(is_stable);
+    // From version 8 on, groups come in a list.
+    let committed = client.call(Destination::Coordinator(CoordinatorType::Group, group), 2..=7, &request, |response| {
+        Refusal::check(response.error_code, format_args!("group {group}"))?;
+        let subject = format_args!("group {group}: {topic}-{partition}");
+        let found = response.topics.iter().flat_map(|topic| &topic.partitions).next();
+        let found = found.ok_or_else(|| Refusal::missing(subject))?;
+        Refusal::check(found.error_code, subject)?;
+        let metadata = found.metadata.as_deref().unwrap_or_default().to_owned();
+        Ok(CommittedOffset { partition, offset: found.committed_offset, metadata })
+    });
+    committed.await
 }

@@ -228,7 +228,7 @@ pub fn produced_offset(response: &ProduceResponse, topic: &str, partition: Parti
 }
 
 /// What a response says of each partition of `topic`. Only a refused record and a policy need more than a code.
-fn acknowledged(response: ProduceResponse, topic: &str) -> ByPartition<AcknowledgedBatch> {
+pub(crate) fn acknowledged(response: ProduceResponse, topic: &str) -> ByPartition<AcknowledgedBatch> {
     let found = response.responses.into_iter().flat_map(|topic| topic.partition_responses).map(|found| {
         let name = PartitionName::new(topic, found.index);
         let append_time_ms = Some(found.log_append_time_ms).filter(|at_ms| *at_ms >= 0);
@@ -247,7 +247,7 @@ fn acknowledged(response: ProduceResponse, topic: &str) -> ByPartition<Acknowled
 }
 
 /// A copy of a whole batch with another producer and base sequence, and with the CRC that follows from them.
-fn with_producer(batch: &[u8], producer: ProducerIdentity, sequence: i32) -> Bytes {
+pub(crate) fn with_producer(batch: &[u8], producer: ProducerIdentity, sequence: i32) -> Bytes {
     let mut batch = BytesMut::from(batch);
     batch[layout::PRODUCER_ID..layout::PRODUCER_EPOCH].copy_from_slice(&producer.id.to_be_bytes());
     batch[layout::PRODUCER_EPOCH..layout::BASE_SEQUENCE].copy_from_slice(&producer.epoch.to_be_bytes());

@@ -45,6 +45,7 @@ mod origins;
 mod properties;
 mod providers;
 mod proxy_protocol;
+pub mod queues;
 mod registry_variables;
 mod rules;
 #[cfg(test)]

@@ -112,9 +112,9 @@ mod tests {
         let text = configuration_markdown();
         for row in BROKER_ROWS {
             let start = format!("| `{}` |", row.name);
-            let in_topics = usize::from(TOPIC_ROWS.iter().any(|topic| topic.name == row.name));
+            let elsewhere = TOPIC_ROWS.iter().chain(GROUP_ROWS).filter(|other| other.name == row.name).count();
             let lines = text.lines().filter(|line| line.starts_with(&start)).count();
-            assert_eq!(lines, 1 + in_topics, "{}", row.name);
+            assert_eq!(lines, 1 + elsewhere, "{}", row.name);
         }
         // A bar inside a cell would break the table.
         let cells = |line: &str| line.matches('|').count();

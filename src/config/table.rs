@@ -271,12 +271,54 @@ const MOVES_MEASURED: &str = "the rate is always measured over Kafka's default p
 pub static BROKER_ROWS: &[SettingRow] =
     &joined::<{ EXPORTED_ROWS.len() + LATER_ROWS.len() }>(EXPORTED_ROWS, LATER_ROWS);
 
+/// One row per topic key, by section and name.
+pub static TOPIC_ROWS: &[SettingRow] =
+    &joined::<{ EXPORTED_TOPIC_ROWS.len() + LATER_TOPIC_ROWS.len() }>(EXPORTED_TOPIC_ROWS, LATER_TOPIC_ROWS);
+/// One row per group key. Kafka's come first, in the order of its checks.
+pub static GROUP_ROWS: &[SettingRow] =
+    &joined::<{ EXPORTED_GROUP_ROWS.len() + LATER_GROUP_ROWS.len() }>(EXPORTED_GROUP_ROWS, LATER_GROUP_ROWS);
+
 const fn joined<const COUNT: usize>(first: &[SettingRow], second: &[SettingRow]) -> [SettingRow; COUNT] {
     let mut rows = [first[0]; COUNT];
     let (head, tail) = rows.split_at_mut(first.len());
     head.copy_from_slice(first);
     tail.copy_from_slice(second);
     rows
+}
+
+settings! {
+    /// The topic settings that were added after version 0.2. [`TopicSettings`] is exported, and gets no more fields.
+    struct LaterTopicSettings;
+    rows LATER_TOPIC_ROWS;
+
+    section "Delay topics" {
+        hidden "ottla.delay.max.ms" ottla_delay_max_ms: i64 = "2592000000", AtLeast(0), PerTopic, Yes,
+            "The longest delay that a delay topic accepts. A record that is due later is rejected when it is produced.",
+            from &[("ottla.delay.max.ms", 1)];
+        hidden "ottla.delay.ms" ottla_delay_ms: i64 = "0", AtLeast(0), PerTopic, Yes,
+            "The time from a record's timestamp until its delivery, for records without the header ottla.deliver.at. A \
+             new value does not affect the records that are already waiting.";
+        hidden "ottla.delay.target" ottla_delay_target: String = "", Any, PerTopic, Yes,
+            "Makes this topic a delay topic: each record is copied to the specified topic when it is due. Setting it \
+             requires the Read permission on this topic and the Write permission on the target.";
+    }
+}
+
+settings! {
+    /// The group settings that were added after version 0.2. [`GroupSettings`] is exported, and gets no more fields.
+    struct LaterGroupSettings;
+    rows LATER_GROUP_ROWS;
+
+    section "Groups" {
+        hidden "ottla.share.backoff.ms" ottla_share_backoff_ms: i64 = "0", AtLeast(0), PerGroup, Yes,
+            "How long a record waits before its second delivery, after a consumer has released it or its lock has \
+             expired. The wait doubles with each further delivery. 0 redelivers records immediately, as Kafka does.",
+            from &[("ottla.share.backoff.ms", 1)];
+        hidden "ottla.share.backoff.max.ms" ottla_share_backoff_max_ms: i64 = "300000", AtLeast(1), PerGroup, Yes,
+            "The longest wait between two deliveries of a record. If it is less than ottla.share.backoff.ms, the wait \
+             is always ottla.share.backoff.ms.",
+            from &[("ottla.share.backoff.max.ms", 1)];
+    }
 }
 
 settings! {
@@ -295,6 +337,15 @@ settings! {
         hidden "log.initial.task.delay.ms" log_initial_task_delay_ms: i64 = "30000", AtLeast(0), ReadOnly, Yes,
             "The delay after startup before the first retention check. If the value is 30 seconds (the default) or \
              less, the broker waits for this delay or for log.retention.check.interval.ms, whichever is shorter.";
+    }
+    section "Queues" {
+        "ottla.delay.max.ms" ottla_delay_max_ms: i64 = "2592000000", AtLeast(0), ClusterWide, Yes,
+            "The longest delay that a delay topic accepts, unless the topic overrides it. The default is 30 days.";
+        "ottla.share.backoff.ms" ottla_share_backoff_ms: i64 = "0", AtLeast(0), ClusterWide, Yes,
+            "How long a share group's record waits before its second delivery, unless the group overrides it. The wait \
+             doubles with each further delivery. 0 redelivers records immediately, as Kafka does.";
+        "ottla.share.backoff.max.ms" ottla_share_backoff_max_ms: i64 = "300000", AtLeast(1), ClusterWide, Yes,
+            "The longest wait between two deliveries of a share group's record, unless the group overrides it.";
     }
     section "PROXY protocol" {
         "ottla.proxy.protocol.networks" ottla_proxy_protocol_networks: Vec<String> = "",
@@ -1706,8 +1757,7 @@ settings! {
 settings! {
     /// The settings of a topic, typed: its own over the broker's defaults.
     struct TopicSettings;
-    /// One row per topic key, by name.
-    rows TOPIC_ROWS;
+    rows EXPORTED_TOPIC_ROWS;
 
     section "Topics" {
         "cleanup.policy" cleanup_policy: CleanupPolicy = "delete", ListOf(&["compact", "delete"]), PerTopic,
@@ -1891,8 +1941,7 @@ settings! {
 settings! {
     /// The settings of a group, typed: its own over the broker's defaults.
     struct GroupSettings;
-    /// One row per group key, in Kafka's order, which is the order of its checks.
-    rows GROUP_ROWS;
+    rows EXPORTED_GROUP_ROWS;
 
     section "Groups" {
         "consumer.session.timeout.ms" consumer_session_timeout_ms: i32 = "45000", AtLeast(1), PerGroup,

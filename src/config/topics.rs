@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::describe::{Described, Synonym};
 use super::foreign_topics;
 use super::layers::{Config, SettingSource};
+use super::queues::DelaySettings;
 use super::schema_settings::SubjectStrategy;
 use super::startup::{NO_ROOT_KEY, lag_conflict};
 use super::table::{SettingRow, TOPIC_ROWS, TopicSettings, topic_row};
@@ -47,6 +48,7 @@ impl Config {
         if topic.ottla_encrypt && self.broker().root_key_source().is_none() {
             return Err(NO_ROOT_KEY.into());
         }
+        DelaySettings::of(self, overrides).map_or(Ok(()), |delay| delay.check(self, &topic))?;
         if topic.remote_storage_enable { self.check_tiered(&topic) } else { Ok(()) }
     }
 
@@ -225,7 +227,7 @@ mod tests {
     fn every_key_is_described_with_its_source() {
         let config = config(&[("min.insync.replicas", "2"), ("log.retention.hours", "1")]);
         let all = config.describe_topic(&map(&[("cleanup.policy", "compact, delete")]));
-        assert_eq!(all.len(), TOPIC_ROWS.len() - 15, "all but the hidden ones");
+        assert_eq!(all.len(), TOPIC_ROWS.len() - 18, "all but the hidden ones");
         let one = |name: &str| all.iter().find(|described| described.name == name).unwrap();
         let codes = |name: &str| one(name).synonyms.iter().map(|synonym| synonym.source).collect::<Vec<i8>>();
         assert_eq!(one("cleanup.policy").value.as_deref(), Some("compact,delete"));

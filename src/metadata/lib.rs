@@ -24,6 +24,7 @@ mod archived_erasures;
 mod cluster_tests;
 mod controller;
 mod controller_connections;
+pub mod delay_topics;
 pub mod gate;
 mod inquiry;
 #[path = "../legacy/metadata.rs"]

@@ -51,6 +51,12 @@ const ALERTS: &[AlertRow<&str>] = &[
     ("OttlaConsumerLag", "10m", "warning", "max by (job, consumergroup, topic) (kafka_consumergroup_lag{JOB}) > 100000",
         "A consumer group is falling behind. Check its consumers. If this lag is normal for the topic, adjust the \
          alert's threshold"),
+    ("OttlaShareRecordsDiscarded", "0m", "warning",
+        "sum by (job, group, topic) (increase(ottla_share_discarded_records_total{JOB}[10m])) > 0",
+        "A share group discarded records that reached `share.delivery.count.limit`. Check its consumers, and redrive \
+         the records if it has a dead-letter topic. To retry for longer, set `ottla.share.backoff.ms`"),
+    ("OttlaDelayedRecordsLate", "5m", "warning", "max by (job, topic) (ottla_delay_lateness_seconds{JOB}) > 60",
+        "Records of a delay topic are more than a minute overdue. Run `ottla topics describe` for the cause"),
     ("OttlaCompactionFailed", "0m", "warning", "kafka_log_logcleanermanager_uncleanable_partitions_count{JOB} > 0",
         "Log compaction failed. The broker's log names the partition and the cause; compaction is retried after a \
          restart"),

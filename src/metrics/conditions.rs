@@ -304,7 +304,7 @@ pub const MIRROR_INCOMPLETE: Condition = Condition {
 
 /// [`Condition::ALL`], whose length is exported, and the conditions that came later.
 pub fn all_conditions() -> impl Iterator<Item = &'static Condition> {
-    Condition::ALL.into_iter().chain([&MIRROR_INCOMPLETE, &STATE_LIMITED])
+    Condition::ALL.into_iter().chain([&MIRROR_INCOMPLETE, &STATE_LIMITED, &DELAY_BLOCKED])
 }
 
 /// Likewise.
@@ -319,4 +319,16 @@ pub const STATE_LIMITED: Condition = Condition {
     solution: "The broker's log shows which memory limit was reached, and by which principal. To free memory, delete \
                unused groups and make clients reuse their producer instances. To raise the limits, increase \
                `ottla.memory.bytes`",
+};
+
+/// Likewise.
+pub const DELAY_BLOCKED: Condition = Condition {
+    name: "delay_blocked",
+    text: "a delay topic cannot deliver to its target",
+    sessions_unlogged: 1,
+    alert: ("OttlaDelayBlocked", "1m", "critical"),
+    cause: "The target of a delay topic is missing or unavailable, has a different number of partitions, or rejects a \
+            record. The records are kept, and are delivered when the problem is fixed",
+    solution: "Run `ottla topics describe` on the delay topic to see the cause. Fix the target topic, or change \
+               `ottla.delay.target`",
 };

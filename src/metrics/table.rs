@@ -216,6 +216,18 @@ metrics! {
     SHARE_ARCHIVED Counter "ottla_share_archived_records_total" ["group" "topic" "partition"]
         "Records that a share group will not deliver again (archived records), because they were rejected or reached \
          the delivery limit. The count resets when the leader changes, or when the group resumes after being inactive.";
+    SHARE_WAITING Gauge "ottla_share_waiting_records" ["group" "topic" "partition"]
+        "Records that wait for the end of their back-off before they are delivered again. Reported by the leader.";
+    SHARE_DISCARDED Counter "ottla_share_discarded_records_total" ["group" "topic" "partition"]
+        "Records that reached `share.delivery.count.limit` without being accepted, since this broker started.";
+    DELAY_WAITING Gauge "ottla_delay_waiting_records" ["topic" "partition"]
+        "Records in a delay topic that have not been delivered yet. Reported by the leader.";
+    DELAY_NEXT_DUE Gauge "ottla_delay_next_due_timestamp_seconds" ["topic" "partition"]
+        "When the next record of a delay topic is due. The series is absent if no record is waiting.";
+    DELAY_LATENESS Gauge "ottla_delay_lateness_seconds" ["topic" "partition"]
+        "How long the most overdue record of a delay topic has been due; 0 if no record is due.";
+    DELAY_DELIVERED Counter "ottla_delay_delivered_records_total" ["topic" "partition"]
+        "Records delivered from a delay topic to its target. The count resets when the leader changes.";
     SHARE_ACKNOWLEDGED Counter "kafka_server_sharegroupmetrics_recordacknowledgements_total" ["ackType"]
         "Records acknowledged by share group members, by type: Accept, Release, Reject or Renew.";
     DEAD_LETTERS Counter "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total" ["group"]

@@ -11,7 +11,9 @@ use crate::health::{Health, cluster};
 use crate::history::NodeHistory;
 use crate::quorum_series::QuorumWindow;
 use crate::series::{self, flag, histogram, set};
-use crate::{cluster_series, disk_series, group_series, memory_series, mirror_series, share_groups, tier_series};
+use crate::{
+    cluster_series, delay_series, disk_series, group_series, memory_series, mirror_series, share_groups, tier_series,
+};
 use ottla_api::Services;
 use ottla_api::table::APIS;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
@@ -119,6 +121,7 @@ impl Collector {
             group_series::collect(self.progress(&image, &groups).iter().chain(&shared));
             group_series::collect_times(&lag_times);
             share_groups::collect(&self.services);
+            delay_series::collect(&self.services);
             mirror_series::collect(&self.services);
             tier_series::collect(&self.services, &image);
             self.transactions(std::mem::take(&mut transactions).into_iter().flatten());

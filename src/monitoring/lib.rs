@@ -14,6 +14,7 @@
 
 mod cluster_series;
 mod collect;
+mod delay_series;
 mod disk_series;
 mod group_series;
 mod health;

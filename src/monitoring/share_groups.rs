@@ -9,7 +9,7 @@ use super::group_series::{GROUPS_TIMEOUT, GroupProgress};
 use super::series::set;
 use ottla_api::Services;
 use ottla_base::ids::TopicIdPartition;
-use ottla_broker::share::HostedSharePartition;
+use ottla_broker::share::{HostedSharePartition, PartitionRetries, retries_of};
 use ottla_coordinator::group::GroupSummary;
 use ottla_metrics as table;
 use ottla_partitions::share::AcknowledgeType;
@@ -38,6 +38,11 @@ pub fn collect(services: &Services) {
     let hosted = services.share_groups.all_hosted();
     hosted.iter().for_each(|hosted| deliveries(hosted));
     letters(&hosted);
+    for PartitionRetries { group, topic, partition, retries } in retries_of(&services.share_groups, None) {
+        let labels: &[&str] = &[&group, &topic, &partition.to_string()];
+        set(&table::SHARE_WAITING, labels, retries.waiting as f64);
+        set(&table::SHARE_DISCARDED, labels, retries.discarded as f64);
+    }
     for says in AcknowledgeType::ALL.into_iter().filter(|says| *says != AcknowledgeType::Gap) {
         set(&table::SHARE_ACKNOWLEDGED, &[says.name()], services.share_groups.acknowledged(says) as f64);
     }

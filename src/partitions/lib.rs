@@ -78,6 +78,7 @@ pub use news::{NewsList, NewsWatch};
 pub use ottla_base::verified::Verified;
 pub use partition::Partition;
 pub use partition::appending::{Acks, AppendRefused, Origin, Produced};
+pub use partition::delay_hold::{delay_of, release_delivered};
 pub use partition::erasing::RewriteTurn;
 pub use partition::fetching_back::next_offset_to_fetch_back;
 pub use partition::following::{FetchPosition, FollowerError};

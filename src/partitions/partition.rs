@@ -10,6 +10,7 @@
 
 pub(super) mod appending;
 pub(super) mod cleaning;
+pub(super) mod delay_hold;
 mod deleting;
 mod disk_write;
 pub(super) mod erasing;
@@ -34,7 +35,7 @@ pub(super) mod withdrawing;
 
 use std::sync::{Arc, Weak};
 
-use arc_swap::ArcSwap;
+use arc_swap::{ArcSwap, ArcSwapOption};
 use parking_lot::Mutex;
 
 use self::log_move::LogMove;
@@ -117,8 +118,8 @@ struct Core {
     work: RunningWork,
     /// The set of [`withdrawing::WithdrawalCause`]s that hold.
     withdrawals: u8,
-    /// Transactions that may begin here, of a leader.
-    verifications: Verifications,
+    /// Transactions that may begin here, of a leader. `None` until a producer asks.
+    verifications: Option<Box<Verifications>>,
     /// `None` unless the partition is tiered. Its log and `durable_start` then are the local part.
     tier: Option<Box<TierState>>,
 }
@@ -152,6 +153,8 @@ pub struct Partition {
     env: Env,
     replication: Arc<ReplicationContext>,
     settings: ArcSwap<TopicSettings>,
+    /// `None` unless the topic is a delay topic.
+    delay: ArcSwapOption<delay_hold::DelayHold>,
     core: Mutex<Core>,
     pub meters: PartitionMeters,
 }
@@ -174,6 +177,7 @@ impl Partition {
             env: env.clone(),
             replication: replication.clone(),
             settings: ArcSwap::new(settings),
+            delay: ArcSwapOption::empty(),
             core: Mutex::new(core),
             meters: PartitionMeters::default(),
         }
@@ -302,7 +306,7 @@ impl Partition {
         if producers.has_open_txn(producer.id, producer.epoch) {
             return Ok(Verified::Open);
         }
-        core.verifications.begin(producer, sequence, adds, now_ms).map(Verified::By)
+        core.verifications.get_or_insert_default().begin(producer, sequence, adds, now_ms).map(Verified::By)
     }
 
     /// Active idempotent producers, for metrics.
@@ -397,7 +401,7 @@ impl Core {
             erasures: Erasures::default(),
             work: RunningWork::default(),
             withdrawals: 0,
-            verifications: Verifications::default(),
+            verifications: None,
             tier: None,
             lacked_job: 0,
             counted_producers: 0,

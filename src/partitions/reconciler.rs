@@ -35,6 +35,7 @@ use ottla_base::env::Env;
 use ottla_base::ids::{
     KafkaUuid, LeaderEpoch, PartitionIndex, ProducerId, TopicId, TopicIdPartition, TopicName, internal_topics,
 };
+use ottla_config::queues::{DelaySettings, delay_target};
 use ottla_config::{Config, TopicSettings};
 use ottla_metadata::gate::levels::finalized_level;
 use ottla_metadata::tier::{TierManifest, TierStanding};
@@ -171,14 +172,14 @@ impl Reconciler {
             let given = mirrored.as_ref().map(|_| ProducerIdSpace::of(image).given).unwrap_or_default();
             let settings =
                 self.settings_of(image, &defaults, &topic, mirrored.as_ref().is_some_and(|it| it.is_closed()));
-            let mut wanted = BTreeSet::new();
+            let (mut wanted, delay) = (BTreeSet::new(), delay_settings(image, &defaults, &topic));
             for (index, registration) in topic.partitions.iter().enumerate() {
                 if !registration.replicas.contains(&self.partitions.node()) {
                     continue;
                 }
                 let id = TopicIdPartition { topic: topic.id, partition: index as i32 };
                 wanted.insert(id);
-                let partition = self.host(id, &topic.name, registration, &settings);
+                let partition = self.host(id, &topic.name, registration, (&settings, delay.as_ref()));
                 partition.follow_jobs(&image.orders, mirrored.as_ref().is_some_and(|it| it.is_closed()));
                 partition.follow_manifest(image);
                 self.give_role(
@@ -261,7 +262,8 @@ impl Reconciler {
         }
         settings.remote_storage_enable &= defaults.has_tier() && !internal_topics::is_internal(&topic.name);
         // A default of this broker may ask for compaction, which would drop tombstones of values that are in the tier.
-        settings.cleanup_policy.compact &= !settings.remote_storage_enable;
+        // Or records that wait for their delivery.
+        settings.cleanup_policy.compact &= !settings.remote_storage_enable && delay_target(&made_of.0).is_none();
         let settings = Arc::new(settings);
         self.configured.insert(topic.id, (made_of, settings.clone()));
         (settings, true)
@@ -272,7 +274,7 @@ impl Reconciler {
         id: TopicIdPartition,
         topic: &TopicName,
         registration: &PartitionRegistration,
-        (settings, changed): &(Arc<TopicSettings>, bool),
+        ((settings, changed), delay): (&(Arc<TopicSettings>, bool), Option<&Arc<DelaySettings>>),
     ) -> Arc<Partition> {
         let hosted = self.partitions.hosted(id).ok();
         let is_refetched = self.missing_logs.contains(&id) && self.is_led_elsewhere(registration);
@@ -281,12 +283,14 @@ impl Reconciler {
         let partition = match hosted.filter(|held| held.directory().is_some() || !gets_log(held)) {
             Some(partition) => {
                 if *changed {
+                    partition.configure_delay(delay);
                     partition.configure(settings.clone());
                 }
                 partition
             }
             None => {
                 let partition = Arc::new(self.open_partition(id, topic, registration, settings));
+                partition.configure_delay(delay);
                 self.partitions.add(partition.clone());
                 partition
             }
@@ -448,6 +452,10 @@ impl Reconciler {
         }
         self.has_checked_unclaimed = true;
     }
+}
+
+fn delay_settings(image: &ClusterImage, defaults: &Config, topic: &Topic) -> Option<Arc<DelaySettings>> {
+    DelaySettings::of(defaults, &image.settings.of(ResourceKind::Topic, &topic.name)).map(Arc::new)
 }
 
 fn destroy(logs: Vec<PartitionLog>, why: &str) {

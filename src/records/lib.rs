@@ -45,6 +45,7 @@ pub mod clean;
 mod committed;
 pub mod compression;
 mod constants;
+pub mod due;
 mod erasures;
 pub mod gaps;
 mod long_snappy;

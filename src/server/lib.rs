@@ -22,6 +22,7 @@ mod authorizer_tests;
 mod backup;
 mod balancing;
 mod console_port;
+mod delays;
 mod descriptors;
 mod disks;
 mod first_users;
@@ -380,6 +381,7 @@ fn start_partition_tasks(services: &Arc<Services>) {
     balancing::start(services);
     if config.load().has_role("broker") {
         mirrors::start(services);
+        delays::start(services);
         spawn_vital(env, "job archive", ottla_api::keep_job_archive(services.clone()));
     }
     if config.load().broker().log_cleaner_enable {

@@ -188,6 +188,7 @@ EXAMPLES = [
 ELSEWHERE = {
     "consume --isolation-level": "services/commands/records_cases.py",
     "consume --follow": "services/commands/flag_cases.py",
+    "produce --delay": "queues/test_delays.py",
     "status --history": "services/commands/flag_cases.py",
     "storage format --add-scram": "operations/monitoring/refusals.py",
     "backup --copy": "services/commands/flag_cases.py",

@@ -11,11 +11,13 @@ use kafka_protocol::messages::{CreateTopicsRequest, CreateTopicsResponse};
 
 use crate::config_views::created;
 use crate::context::Context;
+use crate::delay_topics::authorize_target;
 use crate::gated_requests;
 use crate::reply::Reply;
 use crate::translate::{message, our_broker_ids, topic_name};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_config::Config;
+use ottla_config::queues::DELAY_TARGET;
 use ottla_metadata::{CreatedTopic, MutationQuota, NewTopic};
 
 /// Kafka's topic for the cluster metadata, which clients cannot create (`Topic.CLUSTER_METADATA_TOPIC_NAME`).
@@ -30,7 +32,7 @@ pub async fn handle(ctx: &Context, request: CreateTopicsRequest) -> Reply<Create
     let mut refused = Vec::new();
     let mut wanted = Vec::new();
     for topic in &request.topics {
-        match prohibited(&topic.name) {
+        match prohibited(&topic.name).or_else(|| unauthorized_target(ctx, topic)) {
             _ if duplicates.contains(topic.name.as_str()) => {}
             Some(why) => refused.push(failure(&topic.name, &why)),
             None => wanted.push(new_topic(topic)),
@@ -91,6 +93,13 @@ fn duplicates(topics: &[CreatableTopic]) -> BTreeSet<&str> {
 fn prohibited(name: &str) -> Option<ApiError> {
     let message = format!("Creation of internal topic {CLUSTER_METADATA} is prohibited.");
     (name == CLUSTER_METADATA).then(|| ApiError::new(ErrorCode::InvalidRequest, message))
+}
+
+/// A setting may be given twice, so every target is checked.
+fn unauthorized_target(ctx: &Context, topic: &CreatableTopic) -> Option<ApiError> {
+    let targets = topic.configs.iter().filter(|config| config.name.as_str() == DELAY_TARGET);
+    let mut targets = targets.filter_map(|config| Some(config.value.as_deref()?.trim())).filter(|it| !it.is_empty());
+    targets.find_map(|target| authorize_target(ctx, &topic.name, target).err())
 }
 
 fn new_topic(topic: &CreatableTopic) -> NewTopic {

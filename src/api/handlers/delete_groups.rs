@@ -12,6 +12,7 @@ use kafka_protocol::messages::delete_groups_response::DeletableGroupResult;
 use kafka_protocol::messages::{DeleteGroupsRequest, DeleteGroupsResponse, GroupId as WireGroupId};
 
 use crate::context::{Context, Services};
+use crate::delay_topics::check_group;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_broker::admin_log::AdminLog;
@@ -22,7 +23,13 @@ pub async fn handle(ctx: &Context, request: DeleteGroupsRequest) -> Reply<Delete
     let groups = distinct(request.groups_names);
     let answers: Vec<_> = groups
         .iter()
-        .map(|group| ctx.administer(|services, log| delete(services, group.as_str().into(), log)))
+        .map(|group| {
+            let (allowed, group) = (check_group(ctx, group), group.as_str().into());
+            ctx.administer(|services, log| async move {
+                allowed.map_err(|rejected| rejected.code)?;
+                delete(services, group, log).await
+            })
+        })
         .collect();
     Reply::Later(Box::pin(async move {
         let answers = join_all(answers).await;

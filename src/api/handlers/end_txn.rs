@@ -8,6 +8,7 @@
 use kafka_protocol::messages::{EndTxnRequest, EndTxnResponse, ProducerId as WireProducerId};
 
 use crate::context::Context;
+use crate::delay_topics::check_transactional_id;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::ProducerIdentity;
@@ -17,6 +18,9 @@ const KNOWS_FENCED: i16 = 2;
 const RAISES_EPOCH: i16 = 5;
 
 pub async fn handle(ctx: &Context, request: EndTxnRequest) -> Reply<EndTxnResponse> {
+    if let Err(code) = check_transactional_id(ctx, &request.transactional_id) {
+        return Reply::Now(EndTxnResponse::default().with_error_code(code.code()));
+    }
     let (version, services) = (ctx.request.version, ctx.services.clone());
     Reply::Later(Box::pin(async move {
         let end = |new_producer_id| EndTransaction {

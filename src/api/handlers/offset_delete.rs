@@ -9,6 +9,7 @@ use kafka_protocol::messages::offset_delete_response::{OffsetDeleteResponseParti
 use kafka_protocol::messages::{OffsetDeleteRequest, OffsetDeleteResponse};
 
 use crate::context::Context;
+use crate::delay_topics::check_group;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicName};
@@ -21,6 +22,9 @@ pub async fn handle(ctx: &Context, request: OffsetDeleteRequest) -> Reply<Offset
     // Kafka takes an empty group id only where old clients need it: to commit, fetch and describe.
     if request.group_id.is_empty() {
         return Reply::Now(OffsetDeleteResponse::default().with_error_code(ErrorCode::InvalidGroupId.code()));
+    }
+    if let Err(rejected) = check_group(ctx, &request.group_id) {
+        return Reply::Now(OffsetDeleteResponse::default().with_error_code(rejected.code.code()));
     }
     let image = ctx.services.metadata.image();
     let group = GroupId::from(request.group_id.as_str());

@@ -16,6 +16,7 @@
 //! * A message is sent only where records are at fault; for the rest clients have a text of their own.
 //! * Not in Kafka: the client id of `ottla restore-topic` sends [`restored`] batches, and needs Alter on the topic.
 //!   A topic may demand that keys or values name a registered schema (INVALID_RECORD).
+//!   A delay topic demands a valid due time (INVALID_RECORD).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -27,6 +28,7 @@ use kafka_protocol::messages::{ProduceRequest, ProduceResponse, TopicName};
 
 use crate::authorizer::{Operation, ResourceType};
 use crate::context::Context;
+use crate::delay_topics;
 use crate::new_state::admit_producer;
 use crate::produce_response::{Appending, TopicAppends, respond, wait_for_acks};
 use crate::refusals::batches::SentBatch;
@@ -37,7 +39,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics;
 use ottla_broker::deadlines::write_timeout;
 use ottla_metadata::{ClusterImage, Topic};
-use ottla_partitions::{Acks, AppendRefused, Verified};
+use ottla_partitions::{Acks, AppendRefused, Verified, delay_of};
 use ottla_records::{BatchHeader, Codec, restored};
 use ottla_wire::frame::SMALL_FRAME_BYTES;
 
@@ -153,6 +155,9 @@ async fn append(
     }
     if let Err(rejected) = admit_producer(ctx, &partition, &records) {
         return Err(AppendRefused { code: rejected.code, message: rejected.message, records: Vec::new() });
+    }
+    if let Some(delay) = delay_of(&partition) {
+        Box::pin(delay_topics::check_produced(&ctx.services, &partition, &delay, &records)).await?;
     }
     if let Some(strategies) = partition.schema_validation() {
         let check_schemas = ctx.services.schema_check.get().ok_or(ErrorCode::NotEnoughReplicas)?;

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 use super::dead_letters::DeadLetterWriter;
 use super::hosted::HostedSharePartition;
 use super::persister::SharePersister;
+use super::retries::{DiscardedRecords, PartitionRetries};
 use super::sessions::{ShareMemberId, ShareSessions};
 use crate::handles::BrokerHandles;
 use crate::internal_topics::TopicCreator;
@@ -25,10 +26,11 @@ use crate::offset_lookups::{Lookup, locate, special};
 use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
+use ottla_config::queues::share_backoff_ms;
 use ottla_config::{Config, GroupSettings, OffsetReset};
 use ottla_coordinator::share::{ReadShareState, SharePartitionKey};
 use ottla_metadata::{Metadata, ResourceKind};
-use ottla_partitions::share::{AcknowledgeType, Acknowledgement, DeliveryLimits, SharePartition};
+use ottla_partitions::share::{AcknowledgeType, Acknowledgement, DeliveryLimits, ShareBackoff, SharePartition};
 use ottla_partitions::{Isolation, OffsetReader, Partition, Partitions};
 
 /// The share groups of a broker.
@@ -39,6 +41,7 @@ pub struct ShareGroups {
     partitions: Partitions,
     pub(super) persister: Arc<SharePersister>,
     pub(super) dead_letters: DeadLetterWriter,
+    pub(super) discarded: DiscardedRecords,
     /// The origin of the times of locks.
     born: Instant,
     pub sessions: Mutex<ShareSessions>,
@@ -78,6 +81,7 @@ impl ShareGroups {
             partitions: handles.partitions.clone(),
             persister: Arc::clone(persister),
             dead_letters: DeadLetterWriter::new(handles, topics),
+            discarded: DiscardedRecords::new(),
             born: handles.env.now(),
             sessions: Mutex::default(),
             hosted: Mutex::default(),
@@ -135,7 +139,9 @@ impl ShareGroups {
     pub fn settings(&self, group: &str) -> ShareSettings {
         let image = self.metadata.image();
         let own = image.settings.of(ResourceKind::Group, group);
-        ShareSettings::of(&self.config.load().group(&own), image.features.share_version() >= 2)
+        let config = self.config.load();
+        let (first_ms, max_ms) = share_backoff_ms(&config, &own);
+        ShareSettings::of(&config.group(&own), ShareBackoff { first_ms, max_ms }, image.features.share_version() >= 2)
     }
 
     /// The share partition of a partition that this broker leads. The first member that asks has it loaded.
@@ -153,6 +159,7 @@ impl ShareGroups {
             let mut hosted = self.hosted.lock();
             if let Some(known) = hosted.get(&key) {
                 if known.leader_epoch == leader_epoch && known.reopen() {
+                    known.set_backoff(settings.backoff);
                     return Ok(Arc::clone(known));
                 }
                 known.close(ErrorCode::NotLeaderOrFollower);
@@ -194,8 +201,10 @@ impl ShareGroups {
             0.. => stored.start,
             _ => first_offset(&hosted.partition, settings.reset, self.env.wall_ms()).await?,
         };
-        let loaded = SharePartition::load(start, &stored.batches, stored.start);
-        Ok((loaded.ok_or(ErrorCode::UnknownServerError)?, stored.state_epoch))
+        let mut loaded =
+            SharePartition::load(start, &stored.batches, stored.start).ok_or(ErrorCode::UnknownServerError)?;
+        settings.backoff.begin(&mut loaded, self.elapsed_ms());
+        Ok((loaded, stored.state_epoch))
     }
 
     /// Ends the session of a member that has sent its final request, and frees its records.
@@ -259,6 +268,19 @@ impl ShareGroups {
     }
 }
 
+/// The retries in every share partition that this broker knows, or in those of one group.
+pub fn retries_of(groups: &ShareGroups, group: Option<&str>) -> Vec<PartitionRetries> {
+    let is_asked = |key: &SharePartitionKey| group.is_none_or(|group| *key.group == *group);
+    let mut all = groups.discarded.all();
+    all.retain(|key, _| is_asked(key));
+    for hosted in groups.all_hosted().into_iter().filter(|hosted| is_asked(&hosted.key)) {
+        let Some(waiting) = hosted.waiting() else { continue };
+        let new = || PartitionRetries::new(&hosted.key, hosted.partition.topic());
+        all.entry(hosted.key.clone()).or_insert_with(new).retries.waiting = waiting;
+    }
+    all.into_values().collect()
+}
+
 /// The settings of a share group that matter to the leaders of partitions.
 #[derive(Clone, Copy, Debug)]
 pub struct ShareSettings {
@@ -266,11 +288,12 @@ pub struct ShareSettings {
     pub isolation: Isolation,
     pub lock_ms: i32,
     reset: OffsetReset,
+    backoff: ShareBackoff,
 }
 
 impl ShareSettings {
     /// `has_queues`: the cluster has dead-letter queues (`share.version` 2).
-    fn of(settings: &GroupSettings, has_queues: bool) -> ShareSettings {
+    fn of(settings: &GroupSettings, backoff: ShareBackoff, has_queues: bool) -> ShareSettings {
         let limits = DeliveryLimits {
             deliveries_max: i16::try_from(settings.share_delivery_count_limit).unwrap_or(i16::MAX),
             locks_max: i64::from(settings.share_partition_max_record_locks),
@@ -283,7 +306,7 @@ impl ShareSettings {
             _ => Isolation::ReadUncommitted,
         };
         let (lock_ms, reset) = (settings.share_record_lock_duration_ms, settings.share_offset_reset());
-        ShareSettings { limits, isolation, lock_ms, reset }
+        ShareSettings { limits, isolation, lock_ms, reset, backoff }
     }
 }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicU64;
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Notify, oneshot};
 
 use super::groups::ShareGroups;
 use ottla_base::error::ErrorCode;
@@ -17,7 +17,7 @@ use ottla_base::sabotage;
 use ottla_coordinator::share::{SharePartitionKey, WriteShareState};
 use ottla_partitions::share::{
     Acknowledgement, AcquireRequest, Acquired, ChangeId, DeadLetters, DeliveryFigures, DeliveryLimits, NextRead,
-    SharePartition,
+    ShareBackoff, SharePartition,
 };
 use ottla_partitions::{FetchWait, FetchWaits, Partition};
 
@@ -32,6 +32,8 @@ pub struct HostedSharePartition {
     pub leader_epoch: LeaderEpoch,
     pub letters: Arc<DeadLetterCounts>,
     state: Mutex<HostedState>,
+    /// Wakes the task that waits for deadlines, because there is an earlier one.
+    earlier_deadline: Notify,
 }
 
 /// Copies of records for the dead-letter topic of a group, counted as long as this broker hosts one of its share
@@ -52,8 +54,8 @@ struct HostedState {
     fetches: FetchWaits,
     /// Acknowledgements that wait until their change is written; no more than there are requests in flight.
     changes: Vec<(ChangeId, oneshot::Sender<Written>)>,
-    /// A task waits for the end of locks.
-    is_watched: bool,
+    /// The deadline of the task that waits for the end of locks and back-offs, if there is one.
+    watched_until_ms: Option<u64>,
     /// The last member has left.
     is_abandoned: bool,
     /// A task copies records to the dead-letter topic.
@@ -63,7 +65,7 @@ struct HostedState {
 enum DeliveryPhase {
     Loading,
     Serving {
-        records: SharePartition,
+        records: Box<SharePartition>,
         state_epoch: i32,
     },
     /// Closed with this error. The next fetch loads the share partition anew.
@@ -98,11 +100,18 @@ impl HostedSharePartition {
             limits,
             fetches: FetchWaits::default(),
             changes: Vec::new(),
-            is_watched: false,
+            watched_until_ms: None,
             is_abandoned: false,
             is_copying: false,
         };
-        HostedSharePartition { key, partition, leader_epoch, letters, state: Mutex::new(state) }
+        HostedSharePartition {
+            key,
+            partition,
+            leader_epoch,
+            letters,
+            state: Mutex::new(state),
+            earlier_deadline: Notify::new(),
+        }
     }
 
     /// Serves from now on, with the state epoch of what was loaded; or fails.
@@ -110,11 +119,14 @@ impl HostedSharePartition {
         {
             let mut state = self.state.lock();
             match loaded {
-                Ok((records, state_epoch)) => state.phase = DeliveryPhase::Serving { records, state_epoch },
+                Ok((records, state_epoch)) => {
+                    state.phase = DeliveryPhase::Serving { records: Box::new(records), state_epoch }
+                }
                 Err(code) => state.close(code),
             }
             state.fetches.wake();
         }
+        self.watch_deadlines(groups);
         self.write(groups);
         self.copy_dead_letters(groups);
         self.close_if_abandoned(groups);
@@ -123,6 +135,15 @@ impl HostedSharePartition {
     /// What metrics show; `None` while it is not served.
     pub fn figures(&self) -> Option<DeliveryFigures> {
         self.state.lock().records().map(|records| records.figures())
+    }
+
+    /// The records that wait for the end of their back-off; `None` while it is not served.
+    pub(super) fn waiting(&self) -> Option<i64> {
+        self.state.lock().records().map(|records| ShareBackoff::waiting(records))
+    }
+
+    pub(super) fn set_backoff(&self, backoff: ShareBackoff) {
+        self.state.lock().records().into_iter().for_each(|records| backoff.apply(records));
     }
 
     /// Refuses everything from now on.
@@ -170,7 +191,7 @@ impl HostedSharePartition {
             let nothing = Acquired::default;
             state.records().map_or_else(nothing, |records| records.acquire(asked, &limits, now_ms))
         };
-        self.watch_locks(groups);
+        self.watch_deadlines(groups);
         // Acquiring may have skipped offsets that hold no records for the group, and that is written too.
         self.write(groups);
         acquired
@@ -218,7 +239,15 @@ impl HostedSharePartition {
             }
             state.fetches.wake();
         }
+        self.report_discarded(groups);
         self.write(groups);
+    }
+
+    fn report_discarded(&self, groups: &ShareGroups) {
+        let count = self.state.lock().records().map_or(0, ShareBackoff::take_discarded);
+        if count > 0 {
+            groups.discarded.note(&groups.env, (&self.key, self.partition.topic()), count);
+        }
     }
 
     /// The last member of the group has left: closes once everything is written. What a new member finds is then read
@@ -249,6 +278,8 @@ impl HostedSharePartition {
             while let Some(write) = next {
                 let outcome = of_task.persister.ask(vec![write]).await.pop();
                 next = hosted.written(&of_task, outcome.unwrap_or(Err(ErrorCode::UnknownServerError)));
+                hosted.report_discarded(&of_task);
+                hosted.watch_deadlines(&of_task);
                 hosted.copy_dead_letters(&of_task);
             }
             hosted.close_if_abandoned(&of_task);
@@ -325,19 +356,24 @@ impl HostedSharePartition {
         letters
     }
 
-    /// Has a task free records whose locks end, while there are any.
-    fn watch_locks(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
+    /// Has a task free records whose locks or back-offs end, while there are any.
+    fn watch_deadlines(self: &Arc<Self>, groups: &Arc<ShareGroups>) {
         {
             let mut state = self.state.lock();
-            let has_locks = state.records().is_some_and(|records| records.deadline_ms().is_some());
-            if !has_locks || std::mem::replace(&mut state.is_watched, true) {
-                return;
+            let Some(deadline_ms) = state.records().and_then(|records| records.deadline_ms()) else { return };
+            let watched_until_ms = state.watched_until_ms;
+            state.watched_until_ms = Some(watched_until_ms.map_or(deadline_ms, |until_ms| until_ms.min(deadline_ms)));
+            match watched_until_ms {
+                Some(until_ms) if deadline_ms < until_ms => return self.earlier_deadline.notify_one(),
+                Some(_) => return,
+                None => {}
             }
         }
         let (hosted, of_task) = (Arc::clone(self), Arc::clone(groups));
         groups.env.spawn(async move {
             while let Some(deadline_ms) = hosted.next_deadline_ms() {
-                of_task.env.sleep_until(of_task.instant_at(deadline_ms)).await;
+                let left = of_task.instant_at(deadline_ms).saturating_duration_since(of_task.env.now());
+                of_task.env.timeout(left, hosted.earlier_deadline.notified()).await;
                 let now_ms = of_task.elapsed_ms();
                 hosted.free(&of_task, |records, limits| records.expire(limits, now_ms));
             }
@@ -347,7 +383,7 @@ impl HostedSharePartition {
     fn next_deadline_ms(&self) -> Option<u64> {
         let mut state = self.state.lock();
         let deadline_ms = state.records().and_then(|records| records.deadline_ms());
-        state.is_watched = deadline_ms.is_some();
+        state.watched_until_ms = deadline_ms;
         deadline_ms
     }
 }

@@ -6,6 +6,7 @@
 //!  groups            ShareGroups: the sessions and share partitions of all groups; loading, and members that leave
 //!  hosted            one share partition: acquiring, acknowledging, writing, locks that end
 //!  fetch             reads the log for a member, and waits for records
+//!  retries           counts the records that wait for a retry, and those that have run out of retries
 //!  dead_letters      DeadLetterWriter: copies the records that a group gives up to its dead-letter topic
 //!
 //!  offsets           ShareOffsets: the group coordinator's side; shows, sets and deletes the offsets of a group
@@ -23,11 +24,13 @@ mod messages;
 mod offsets;
 mod persister;
 mod pruning;
+mod retries;
 mod sessions;
 
 pub use fetch::{ShareFetch, ShareTarget, SharedReads};
-pub use groups::{ShareConnection, ShareGroups, ShareSettings};
+pub use groups::{ShareConnection, ShareGroups, ShareSettings, retries_of};
 pub use hosted::HostedSharePartition;
 pub use offsets::{ShareOffsets, SharePartitionProgress};
 pub use persister::{ByTopic, SharePersister, ShareStateCall};
+pub use retries::PartitionRetries;
 pub use sessions::{EPOCH_FINAL, EPOCH_INITIAL, ShareMemberId, ShareSessionRequest};

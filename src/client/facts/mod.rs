@@ -4,6 +4,7 @@
 
 mod asking;
 mod clients;
+mod delays;
 mod groups;
 mod hot_keys;
 mod jobs;
@@ -18,6 +19,7 @@ mod transactions;
 mod verdict;
 
 pub use clients::ConnectedClients;
+pub use delays::{DelayOverview, delay_overview, share_retries};
 pub use groups::{GroupOverviews, group_rows, lag_history};
 pub use hot_keys::{FrequentKey, HotKeys};
 pub use jobs::{StartedJob, all_jobs};

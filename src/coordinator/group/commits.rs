@@ -18,7 +18,7 @@ use super::table::GroupAnswer;
 use crate::message::STRING_BYTES_MAX;
 use crate::shard::{Decision, DecisionContext, RequestId, TimerChange};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{KafkaUuid, PartitionIndex, TopicId, TopicName, WallMillis};
+use ottla_base::ids::{DELAY_GROUP_PREFIX, KafkaUuid, PartitionIndex, TopicId, TopicName, WallMillis};
 
 /// Bytes of tombstones in one decision: well below the largest batch of `__consumer_offsets` (1 MiB).
 const TOMBSTONE_BYTES_MAX: usize = 512 * 1024;
@@ -104,7 +104,11 @@ impl GroupShard {
     }
 
     /// OffsetFetch. A classic group ignores the member of the request.
-    pub(super) fn fetch_offsets(&self, request: FetchOffsets) -> Result<Vec<FetchedTopic>, ErrorCode> {
+    pub(super) fn fetch_offsets(
+        &self,
+        context: &DecisionContext<'_>,
+        request: FetchOffsets,
+    ) -> Result<Vec<FetchedTopic>, ErrorCode> {
         if let Some(entry) = self.groups.get(&request.group) {
             entry.group.check_fetch(request.member.as_ref())?;
         }
@@ -115,8 +119,16 @@ impl GroupShard {
         let mut with_metadata = BTreeSet::new();
         let fetch = |(topic, indexes): (TopicName, Vec<PartitionIndex>)| {
             let mut partitions = Vec::with_capacity(indexes.len());
+            // A cursor that has outlived its topic would make a new topic's records count as delivered.
+            let delayed = request.group.starts_with(DELAY_GROUP_PREFIX).then(|| context.image.topics.by_name(&topic));
             for index in indexes {
-                let fetched = self.offset(&request.group, &topic, index, request.require_stable);
+                let stored = delayed
+                    .flatten()
+                    .and_then(|live| Some((live, self.offsets.of_partition(&request.group, &topic, index)?)));
+                let mut fetched = self.offset(&request.group, &topic, index, request.require_stable);
+                if stored.is_some_and(|(live, cursor)| !cursor.is_for(live.id)) {
+                    fetched = FetchedOffset::none(index, fetched.code);
+                }
                 if fetched.metadata.is_empty() || with_metadata.insert((topic.clone(), index)) {
                     partitions.push(fetched);
                 }
@@ -191,6 +203,10 @@ impl GroupShard {
         let (now, limits) = (context.now, GroupLimits::of(context));
         let mut tombstones = Tombstones::default();
         for (group_id, entry) in &self.groups {
+            // Without its offsets, a delay topic would deliver its records again.
+            if group_id.strip_prefix(DELAY_GROUP_PREFIX).is_some_and(|it| context.image.topics.by_name(it).is_some()) {
+                continue;
+            }
             let topics = entry.group.subscribed_topics();
             let Some(rule) = entry.group.expiry(topics.as_ref()) else { continue };
             let expired = self.offsets.expired(group_id, rule, now, limits.offsets_retention_ms);

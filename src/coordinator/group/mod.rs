@@ -85,7 +85,9 @@ use self::types::Group;
 use self::update::ClassicUpdate;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange, codec_of};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::ids::{Offset, PartitionIndex, ProducerId, TopicIdPartition, TopicName, WallMillis};
+use ottla_base::ids::{
+    DELAY_GROUP_PREFIX, Offset, PartitionIndex, ProducerId, TopicIdPartition, TopicName, WallMillis,
+};
 use ottla_config::Config;
 use ottla_records::Codec;
 
@@ -323,7 +325,12 @@ impl GroupShard {
                 shared: self.share(id).map_or_else(Vec::new, ShareGroup::shared_partitions),
             }
         };
-        self.groups.iter().map(overview).collect()
+        self.of_applications().map(overview).collect()
+    }
+
+    /// The groups whose lag means something. The offset of a delay topic's group stays at a record until that is due.
+    fn of_applications(&self) -> impl Iterator<Item = (&GroupId, &GroupEntry)> {
+        self.groups.iter().filter(|(id, _)| !id.starts_with(DELAY_GROUP_PREFIX))
     }
 
     fn standings(&self, context: &DecisionContext<'_>, asked: &ReadGroupStandings) -> Vec<GroupStanding> {
@@ -362,7 +369,7 @@ impl GroupShard {
         };
         match only_group {
             Some(id) => self.groups.get_key_value(id).and_then(standing).into_iter().collect(),
-            None => self.groups.iter().filter_map(standing).collect(),
+            None => self.of_applications().filter_map(standing).collect(),
         }
     }
 
@@ -472,7 +479,7 @@ impl Shard for GroupShard {
             GroupRequest::GroupHeartbeat(request) => self.heartbeat(context, request, id),
             GroupRequest::LeaveGroup(request) => self.leave(context, request, id),
             GroupRequest::CommitOffsets(request) => self.commit_offsets(context, request, id),
-            GroupRequest::FetchOffsets(request) => match self.fetch_offsets(request) {
+            GroupRequest::FetchOffsets(request) => match self.fetch_offsets(context, request) {
                 Ok(fetched) => Decision::answer(id, GroupAnswer::FetchOffsets(fetched)),
                 Err(code) => Decision::refuse(id, code),
             },

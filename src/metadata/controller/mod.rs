@@ -7,6 +7,7 @@ pub mod acls;
 pub mod balancing;
 pub mod client_quotas;
 pub mod credentials;
+mod delay_checks;
 pub mod directories;
 pub mod elections;
 pub mod features;

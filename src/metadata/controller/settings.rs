@@ -4,6 +4,7 @@
 //! does not know the table of settings.
 
 use crate::controller::balancing::requests::on_settings;
+use crate::controller::delay_checks::check_new_target;
 use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::MIN_ISR;
@@ -104,6 +105,9 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
         tiered_settings::check_topic(image, round.rules(), name, &checked)?;
         keep_encryption(round, request, &current, &mut next);
         tiered_settings::check_turning_off(image, name, &current, &next)?;
+        if let Some(topic) = image.topics.by_name(name) {
+            check_new_target(image, (name, topic.partitions.len()), &current, &next)?;
+        }
     } else {
         round.rules().check(*kind, name, &next)?;
     }

@@ -6,7 +6,7 @@
 use super::levels::NodeLevels;
 use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::version::{LEVEL_0_1, LEVEL_TIER_INDEXES, LEVEL_TOPIC_POLICIES, OTTLA_VERSION};
+use ottla_base::version::{LEVEL_0_1, LEVEL_QUEUES, LEVEL_TIER_INDEXES, LEVEL_TOPIC_POLICIES, OTTLA_VERSION};
 use ottla_config::topic_policies::TOPIC_POLICIES;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
@@ -73,6 +73,9 @@ const DECOMPRESSION_LIMIT: GatedFeature = GatedFeature {
 };
 const POLICIES: GatedFeature =
     GatedFeature { broker_keys: &[TOPIC_POLICIES], ..row("topic policies", LEVEL_TOPIC_POLICIES) };
+const DELAY_TOPICS: GatedFeature = GatedFeature { topic_keys: &["ottla.delay."], ..row("delay topics", LEVEL_QUEUES) };
+const SHARE_BACKOFF: GatedFeature =
+    GatedFeature { broker_keys: &["ottla.share.backoff.ms"], ..row("back-off for share groups", LEVEL_QUEUES) };
 
 /// Every gated feature.
 pub const GATED_FEATURES: &[GatedFeature] = &[
@@ -87,6 +90,8 @@ pub const GATED_FEATURES: &[GatedFeature] = &[
     SCHEMA_VALIDATION,
     DECOMPRESSION_LIMIT,
     POLICIES,
+    DELAY_TOPICS,
+    SHARE_BACKOFF,
 ];
 
 impl GatedFeature {
@@ -137,7 +142,8 @@ impl GatedFeature {
             // An older controller rejects every change to a topic that has an unknown key, whatever its value.
             ResourceKind::Topic => is_listed(feature.topic_keys, key) && !(key == TIERED && is_off),
             ResourceKind::Broker => is_listed(feature.notes, name) || (is_listed(feature.broker_keys, key) && !is_off),
-            ResourceKind::ClientMetrics | ResourceKind::Group => false,
+            ResourceKind::Group => feature.name == SHARE_BACKOFF.name && key.starts_with("ottla.share.backoff."),
+            ResourceKind::ClientMetrics => false,
         })
     }
 

@@ -1,7 +1,7 @@
 //! The stop of a mirror's topics: when the source counts as drained, the stop that does not wait for that, and the
 //! watch for records that reach the source afterwards.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -17,7 +17,8 @@ use ottla_admin::standby::{Takeover, TakeoverInquiry};
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::sabotage;
 use ottla_client::{Destination, KafkaClient, PartitionName, is_retriable};
-use ottla_metadata::{ClusterImage, Failback, MirrorChange, MirroredTopic};
+use ottla_config::queues::{DELAY_TARGET, delay_target};
+use ottla_metadata::{ClusterImage, Failback, MirrorChange, MirroredTopic, ResourceKind};
 
 /// A stop that waits for its source.
 #[derive(Default)]
@@ -46,7 +47,14 @@ impl DrainedStop {
             return Ok(());
         }
         if let Some(name) = moved {
-            return waits(name, "is still receiving records at the source: stop its producers".into());
+            let advice =
+                match delay_routes(&link.parts.metadata.image(), link).into_iter().find(|(_, to)| *to == name.topic) {
+                    Some((from, _)) => {
+                        format!(". At the source, also set retention.ms=-1 on {from} and remove {DELAY_TARGET}")
+                    }
+                    None => String::new(),
+                };
+            return waits(name, format!("is still receiving records at the source: stop its producers{advice}"));
         }
         for (name, end) in ends {
             match (stable.get(name), copied.get(name)) {
@@ -82,7 +90,25 @@ pub fn partitions(link: &MirrorLink, is_forced: bool) -> Result<Vec<PartitionNam
         }
         partitions.extend(partitions_of(topic));
     }
-    Ok(partitions)
+    let is_stopping = |topic: &str| partitions.iter().any(|name| name.topic == topic);
+    match delay_routes(&image, link).into_iter().find(|(from, to)| !is_forced && is_stopping(from) != is_stopping(to)) {
+        Some((from, to)) => {
+            let why = format!("the delay topic {from} delivers to {to}, so stop both topics together");
+            Err(Area::Topics.error(Some(if is_stopping(&from) { &from } else { &to }), why))
+        }
+        None => Ok(partitions),
+    }
+}
+
+/// The delay topics that are still mirrored, each with its target, if that is too.
+fn delay_routes(image: &ClusterImage, link: &MirrorLink) -> Vec<(String, String)> {
+    let topics = MirroredTopic::existing(image, &link.name).filter(|(_, note)| note.is_closed());
+    let names: BTreeSet<&str> = topics.map(|(topic, _)| &*topic.name).collect();
+    let route = |name: &&str| {
+        let settings = image.settings.of(ResourceKind::Topic, name);
+        Some((name.to_string(), delay_target(&settings).filter(|target| names.contains(target))?.to_owned()))
+    };
+    names.iter().filter_map(route).collect()
 }
 
 /// Fails unless the source has the last batch of each of these copies. Equal ends alone prove nothing.

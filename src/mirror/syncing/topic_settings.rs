@@ -15,6 +15,7 @@ use ottla_base::error::ErrorCode;
 use ottla_client::{
     ClientError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, Destination, KafkaClient, is_retriable,
 };
+use ottla_config::queues::{DELAY_TARGET, delay_target};
 use ottla_config::{Honoured, topic_row};
 use ottla_metadata::{MirroredTopic, ResourceKind, SettingMap};
 
@@ -70,7 +71,11 @@ pub async fn wanted<'a>(
     let translate = |(name, described): (&'a str, Result<Vec<ConfigDescription>, _>)| {
         let described = described.map_err(|why: ottla_client::Refusal| why.to_string());
         let wanted = described.map(|described| {
-            let (mut wanted, left_out) = translate(&defaults, described, |key| is_copied(link, key));
+            let (mut wanted, mut left_out) = translate(&defaults, described, |key| is_copied(link, key));
+            // Users of the source must not get to write to a topic that belongs to this cluster.
+            if delay_target(&wanted).is_some_and(|target| !is_of_mirror(link, target)) {
+                left_out.extend(wanted.remove_entry(DELAY_TARGET).map(|(key, _)| key));
+            }
             // A topic that the source does not tier may be tiered here.
             if wanted.get("remote.storage.enable").is_none_or(|is_on| !is_on.eq_ignore_ascii_case("true")) {
                 wanted.retain(|key, _| !is_of_the_tier(key));
@@ -114,6 +119,15 @@ async fn encrypted_topics(link: &MirrorLink) -> Result<BTreeSet<String>, ClientE
     };
     let answers = link.source.keys().await?.answers;
     Ok(answers.into_iter().flat_map(|(_, keys)| keys.topics).map(|topic| topic.name).collect())
+}
+
+fn is_of_mirror(link: &MirrorLink, topic: &str) -> bool {
+    let image = link.parts.metadata.image();
+    image
+        .topics
+        .by_name(topic)
+        .and_then(|it| MirroredTopic::of(&image, it))
+        .is_some_and(|note| note.mirror == link.name)
 }
 
 fn is_copied(link: &MirrorLink, key: &str) -> bool {

@@ -5,6 +5,7 @@
 //! another node. A node that has caught up stays so. What is not known is a reason not to stop.
 
 pub mod cluster;
+mod delays;
 mod disks;
 mod finding;
 mod mirrors;
@@ -113,6 +114,7 @@ impl Health {
         }
         found.extend(disks::findings(&self.services));
         found.extend(self.users.findings(&self.services, &image));
+        found.extend(delays::finding(&self.services));
         found.extend(self.mirrors.findings(&self.services));
         found.extend(self.tier.findings(&self.services, &image));
         found

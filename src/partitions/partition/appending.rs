@@ -12,6 +12,7 @@ use bytes::Bytes;
 
 use super::topic_settings::{chunk_span, produce_rules};
 use super::{Core, MirrorMode, Partition, Role};
+use crate::verifications::Verifications;
 use crate::waiters::OffsetWait;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
@@ -317,12 +318,13 @@ impl Partition {
         };
         let header = checked.header;
         if header.is_transactional() {
-            core.verifications.admit(log.producers(), &header, origin, verified)?;
+            let none = Verifications::default();
+            core.verifications.as_deref().unwrap_or(&none).admit(log.producers(), &header, origin, verified)?;
         }
         let incoming = Incoming { batch, checked, now_ms, epoch, chunk_ms_max, origin };
         let appended = log.append_leader(incoming, high_watermark, done)?;
         if !appended.duplicate {
-            core.verifications.used(&header);
+            core.verifications.iter_mut().for_each(|it| it.used(&header));
             self.replication.traffic.note(self.id, &self.meters);
             self.meters.messages_in.fetch_add(count, Ordering::Relaxed);
             self.meters.bytes_in.fetch_add(bytes, Ordering::Relaxed);
@@ -356,7 +358,7 @@ impl Partition {
         let log = core.log.as_mut().ok_or(ErrorCode::UnknownTopicOrPartition)?;
         let done = self.when_written(log, 1);
         let appended = log.append_marker(marker, (epoch, now_ms, chunk_ms_max), high_watermark, done)?;
-        core.verifications.ended(marker);
+        core.verifications.iter_mut().for_each(|it| it.ended(marker));
         core.note_append(appended.base_offset, false);
         core.count_producers(&self.env);
         Ok(appended)

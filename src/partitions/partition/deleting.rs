@@ -103,9 +103,10 @@ impl Partition {
             retention_bytes: settings.retention_bytes,
             delete: settings.cleanup_policy.delete,
         };
+        let held_from = self.held_from();
         let done = {
             let mut core = self.core.lock();
-            let now_ms = self.env.wall_ms();
+            let (now_ms, until) = (self.env.wall_ms(), core.high_watermark.min(held_from));
             let start = if core.tier.is_some() {
                 let Some(start) = core.local_retention_plan(&settings, now_ms) else { return };
                 tracing::debug!(
@@ -114,7 +115,7 @@ impl Partition {
                 );
                 start
             } else {
-                let planned = core.log.as_ref().and_then(|log| log.retention_plan(&rules, now_ms, core.high_watermark));
+                let planned = core.log.as_ref().and_then(|log| log.retention_plan(&rules, now_ms, until));
                 let Some(start) = planned else { return };
                 tracing::info!(partition = %self.name(), log_start = start, "deleting records due to retention");
                 start

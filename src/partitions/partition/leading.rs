@@ -13,7 +13,6 @@ use super::reading::{Planned, Read, ReadRequest};
 use super::{Core, MirrorMode, Partition, Role};
 use crate::replicas::{FollowerFetch, IsrProposal, IsrRules, ProposalOutcome, Replicas};
 use crate::replication_quota::is_throttled;
-use crate::verifications::Verifications;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::sabotage;
@@ -110,7 +109,7 @@ impl Partition {
         if core.leading().is_err() {
             core.leading_since = epoch;
             // Another leader may have written markers since.
-            core.verifications = Verifications::default();
+            core.verifications = None;
         }
         core.role = Role::Leading(epoch);
         core.replicas = Some(Replicas::new(self.replication.node, registration, log_end, self.now_ms()));

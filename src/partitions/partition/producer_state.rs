@@ -45,7 +45,7 @@ impl Partition {
     ) -> (usize, Option<ProducerId>) {
         let now_ms = self.env.wall_ms();
         let core = &mut *self.core.lock();
-        core.verifications.expire(now_ms, idle_ms_max);
+        core.verifications.iter_mut().for_each(|it| it.expire(now_ms, idle_ms_max));
         let outcome = core.log.as_mut().map_or((0, None), |log| {
             let before = log.producers().len();
             // A rejected write means a failed directory, which the engine has reported.

@@ -3,11 +3,14 @@
 //! ```text
 //!  share_partition   the state machine
 //!  requests          what it is asked, and the limits of the group
+//!  backoff           how long a record waits for its next delivery
 //! ```
 
+mod backoff;
 mod requests;
 mod share_partition;
 
+pub use backoff::ShareBackoff;
 pub use ottla_base::delivery::{DeliveryBatch, DeliveryState};
 pub use ottla_base::spans::Spans;
 pub use requests::{

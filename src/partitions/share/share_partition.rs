@@ -14,10 +14,11 @@
 //!
 //! Invariants: every offset from start to end has a state. A record is acquired by one consumer at most, and only then
 //! has a lock. Records before the start are done with for good. New ones are acquired only while `end − start` is below
-//! the limit of the group. Pure: time is an argument, in milliseconds of any origin.
+//! the limit of the group, except with `backoff`. Pure: time is an argument, in milliseconds of any origin.
 
 use std::sync::Arc;
 
+use super::backoff::{BackoffState, FINISHED_COUNT, ShareBackoff, WAITING_MAX};
 use super::requests::{
     AcknowledgeType, Acknowledgement, AcquireRequest, Acquired, AcquiredRange, DeadLetters, DeliveryLimits,
     GiveUpReason, NextRead,
@@ -46,6 +47,8 @@ struct Tracked {
     unwritten: Option<u64>,
     /// Why they are given up, if they are or will be.
     reason: Option<GiveUpReason>,
+    /// They are available, but are not delivered before this time.
+    waits_until_ms: Option<u64>,
 }
 
 /// Who has records, and until when.
@@ -98,6 +101,7 @@ pub struct SharePartition {
     written_start: Offset,
     /// Its counts; the gauges are computed when they are asked for.
     counts: DeliveryFigures,
+    backoff: BackoffState,
 }
 
 impl SharePartition {
@@ -130,6 +134,7 @@ impl SharePartition {
             writing: None,
             written_start,
             counts: DeliveryFigures::default(),
+            backoff: BackoffState::default(),
         };
         loaded.move_start();
         Some(loaded)
@@ -151,7 +156,7 @@ impl SharePartition {
     pub fn next_read(&mut self, limits: &DeliveryLimits) -> Option<NextRead> {
         let free = self.records.within(self.available_from, self.end - 1).find(|(_, _, known)| known.is_free());
         self.available_from = free.map_or(self.end, |(first, _, _)| first);
-        let has_room = self.end - self.start < limits.locks_max;
+        let has_room = self.has_room(Offset::MAX, limits);
         let is_known = self.available_from < self.end;
         let until = if has_room { Offset::MAX } else { self.end };
         (is_known || has_room).then_some(NextRead { from: self.available_from, until })
@@ -242,7 +247,8 @@ impl SharePartition {
     }
 
     fn has_room(&self, until: Offset, limits: &DeliveryLimits) -> bool {
-        self.end < until && self.end - self.start < limits.locks_max
+        let BackoffState { waiting, finished, .. } = self.backoff;
+        self.end < until && self.end - self.start - waiting - finished < limits.locks_max && waiting < WAITING_MAX
     }
 
     /// Gives up offsets without a record for this group.
@@ -309,42 +315,46 @@ impl SharePartition {
 
     /// Frees the records of a consumer that has left. True if it had any.
     pub fn release(&mut self, member: &str, limits: &DeliveryLimits) -> bool {
-        self.free(limits, |lock| *lock.member == *member) > 0
+        self.free(limits, None, |lock| *lock.member == *member) > 0
     }
 
-    /// Frees the records whose lock has ended. True if there are any.
+    /// Frees the records whose lock or whose back-off has ended. True if there are any.
     pub fn expire(&mut self, limits: &DeliveryLimits, now_ms: u64) -> bool {
+        let has_waited = self.end_waits(now_ms);
         if now_ms < self.locked_until_ms {
-            return false;
+            return has_waited;
         }
-        let freed = self.free(limits, |lock| lock.until_ms <= now_ms);
+        let freed = self.free(limits, Some(now_ms), |lock| lock.until_ms <= now_ms);
         self.counts.expired += freed;
         let settled = self.records.iter().filter(|(_, _, known)| known.next.is_none());
         let ends = settled.filter_map(|(_, _, known)| Some(known.lock.as_ref()?.until_ms));
         self.locked_until_ms = ends.min().unwrap_or(u64::MAX);
-        freed > 0
+        freed > 0 || has_waited
     }
 
-    /// When to call [`SharePartition::expire`] next; `None` while no record is locked.
+    /// When to call [`SharePartition::expire`] next; `None` while no record is locked or waiting.
     pub fn deadline_ms(&self) -> Option<u64> {
-        (self.locked_until_ms < u64::MAX).then_some(self.locked_until_ms)
+        (self.locked_until_ms < u64::MAX).then_some(self.locked_until_ms).into_iter().chain(self.backoff.next_ms).min()
     }
 
-    /// Returns how many records are free now, or given up.
-    fn free(&mut self, limits: &DeliveryLimits, ends: impl Fn(&RecordLock) -> bool) -> i64 {
+    /// Returns how many records are free now, or given up. With `waits_from_ms`, their back-off begins.
+    fn free(&mut self, limits: &DeliveryLimits, waits_from_ms: Option<u64>, ends: impl Fn(&RecordLock) -> bool) -> i64 {
         let is_freed = |known: &Tracked| known.next.is_none() && known.lock.as_ref().is_some_and(&ends);
         let (freed, unwritten) = (self.ranges(is_freed), Some(self.writes));
-        let mut count = 0;
+        let (mut count, backoff) = (0, self.backoff.rule);
         for (first, last) in freed {
             let mut is_free = true;
             self.records.change(first, last, |known| {
                 let known = known?;
                 let freed = known.with(known.state_when_free(limits));
                 is_free = freed.is_free();
+                let freed = backoff.delay(freed, waits_from_ms);
                 Some(Tracked { unwritten, ..freed.because(Some(GiveUpReason::DeliveredTooOften)) })
             });
             count += last - first + 1;
-            self.counts.given_up += if is_free { 0 } else { last - first + 1 };
+            let discarded = if is_free { 0 } else { last - first + 1 };
+            self.counts.given_up += discarded;
+            self.backoff.discarded += discarded;
             self.available_from = self.available_from.min(first);
         }
         self.move_start();
@@ -366,7 +376,10 @@ impl SharePartition {
             }
             complete += if state.is_final() { last - first + 1 } else { 0 };
             if known.next.is_some() || known.unwritten.is_some() {
-                changes.push(DeliveryBatch { first, last, state, count: known.count });
+                let is_merged = state.is_final() && self.backoff.rule.is_on();
+                let (state, count) =
+                    if is_merged { (DeliveryState::Acknowledged, FINISHED_COUNT) } else { (state, known.count) };
+                changes.push(DeliveryBatch { first, last, state, count });
             }
         }
         changes.complete_count = i32::try_from(complete).unwrap_or(i32::MAX);
@@ -388,18 +401,20 @@ impl SharePartition {
     pub fn written(&mut self, has_succeeded: bool, limits: &DeliveryLimits, now_ms: u64) -> ChangeId {
         let Some((change, start)) = self.writing.take() else { return 0 };
         for (first, last) in self.ranges(|known| known.next.is_some_and(|(id, _)| id <= change)) {
-            let mut is_given_up = false;
+            let (mut given_up, backoff) = (None, self.backoff.rule);
             self.records.change(first, last, |known| {
                 let known = known?;
                 Some(match known.next {
                     Some((_, state)) if has_succeeded => {
-                        is_given_up = state != DeliveryState::Available && known.reason.is_some();
-                        known.with(state).because(known.reason)
+                        given_up = known.reason.filter(|_| state != DeliveryState::Available);
+                        backoff.delay(known.with(state).because(known.reason), Some(now_ms))
                     }
                     _ => Tracked { next: None, ..known.clone() },
                 })
             });
-            self.counts.given_up += if is_given_up { last - first + 1 } else { 0 };
+            self.counts.given_up += if given_up.is_some() { last - first + 1 } else { 0 };
+            self.backoff.discarded +=
+                if given_up == Some(GiveUpReason::DeliveredTooOften) { last - first + 1 } else { 0 };
             self.available_from = self.available_from.min(first);
         }
         if has_succeeded {
@@ -458,6 +473,7 @@ impl SharePartition {
             self.start = start;
         }
         self.available_from = self.available_from.max(self.start);
+        self.count_waiting();
     }
 
     fn ranges(&self, wanted: impl Fn(&Tracked) -> bool) -> Vec<(Offset, Offset)> {
@@ -468,7 +484,16 @@ impl SharePartition {
 
 impl Tracked {
     fn new(state: DeliveryState, count: i16) -> Tracked {
-        Tracked { state, count, together: 0, lock: None, next: None, unwritten: None, reason: None }
+        Tracked {
+            state,
+            count,
+            together: 0,
+            lock: None,
+            next: None,
+            unwritten: None,
+            reason: None,
+            waits_until_ms: None,
+        }
     }
 
     /// The same records in another state, which nothing holds there.
@@ -483,7 +508,7 @@ impl Tracked {
     }
 
     fn is_free(&self) -> bool {
-        self.state == DeliveryState::Available && self.next.is_none()
+        self.state == DeliveryState::Available && self.next.is_none() && self.waits_until_ms.is_none()
     }
 
     fn is_held_by(&self, member: &str) -> bool {
@@ -525,5 +550,78 @@ impl DeliveryChanges {
     }
 }
 
+impl ShareBackoff {
+    /// Gives a share partition that was just loaded this back-off. Records that were delivered before begin to wait.
+    pub fn begin(self, partition: &mut SharePartition, now_ms: u64) {
+        partition.backoff.rule = self;
+        for (first, last) in partition.ranges(|known| known.is_free() && known.count > 0) {
+            partition.records.change(first, last, |known| Some(self.delay(known?.clone(), Some(now_ms))));
+        }
+        partition.move_start();
+    }
+
+    /// Applies this back-off to the waits that begin from now on.
+    pub fn apply(self, partition: &mut SharePartition) {
+        if partition.backoff.rule != self {
+            partition.backoff.rule = self;
+            partition.move_start();
+        }
+    }
+
+    /// The records of a share partition that are waiting.
+    pub fn waiting(partition: &SharePartition) -> i64 {
+        partition.backoff.waiting
+    }
+
+    /// The records that have reached the delivery limit since the last call.
+    pub fn take_discarded(partition: &mut SharePartition) -> i64 {
+        std::mem::take(&mut partition.backoff.discarded)
+    }
+
+    /// Has records that are available wait from `now_ms` on.
+    fn delay(self, records: Tracked, now_ms: Option<u64>) -> Tracked {
+        let waits_from_ms = now_ms.filter(|_| self.is_on() && records.is_free());
+        Tracked { waits_until_ms: waits_from_ms.map(|it| it.saturating_add(self.wait_ms(records.count))), ..records }
+    }
+}
+
+impl SharePartition {
+    /// Makes the records available whose wait has ended. True if there are any.
+    fn end_waits(&mut self, now_ms: u64) -> bool {
+        if self.backoff.next_ms.is_none_or(|next_ms| now_ms < next_ms) {
+            return false;
+        }
+        for (first, last) in self.ranges(|known| known.waits_until_ms.is_some_and(|until_ms| until_ms <= now_ms)) {
+            self.records.change(first, last, |known| Some(Tracked { waits_until_ms: None, ..known?.clone() }));
+            self.available_from = self.available_from.min(first);
+        }
+        self.count_waiting();
+        true
+    }
+
+    /// Merges the finished records, and counts them and the waiting ones. It does nothing without back-off.
+    fn count_waiting(&mut self) {
+        let BackoffState { rule, waiting, discarded, .. } = self.backoff;
+        self.backoff = BackoffState { rule, discarded, ..BackoffState::default() };
+        if !rule.is_on() && waiting == 0 {
+            return;
+        }
+        let finished = Tracked::new(DeliveryState::Acknowledged, FINISHED_COUNT);
+        let mut unmerged = Vec::new();
+        for (first, last, known) in self.records.iter() {
+            if let Some(until_ms) = known.waits_until_ms {
+                self.backoff.waiting += last - first + 1;
+                self.backoff.next_ms = Some(self.backoff.next_ms.map_or(until_ms, |next_ms| next_ms.min(until_ms)));
+            } else if known.state.is_final() && rule.is_on() {
+                self.backoff.finished += last - first + 1;
+                unmerged.extend((known.unwritten.is_none() && *known != finished).then_some((first, last)));
+            }
+        }
+        unmerged.into_iter().for_each(|(first, last)| self.records.set(first, last, &finished));
+    }
+}
+
+#[cfg(test)]
+mod backoff_tests;
 #[cfg(test)]
 mod tests;

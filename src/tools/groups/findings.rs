@@ -10,6 +10,8 @@ use ottla_base::phrases::{counted, time_span};
 
 /// Retention that is further away than this is no finding.
 const NEAR_DELETION_MS: i64 = 86_400_000;
+/// How long discarded records are a finding.
+const DISCARDED_MS: i64 = 86_400_000;
 /// Topics that a row of a list names.
 const TOPICS_LISTED: usize = 3;
 
@@ -38,12 +40,32 @@ pub struct GroupFinding {
 impl GroupReport {
     /// At least one finding, the gravest first. A group with a fault is not also said to be well.
     pub fn findings(&self, now_ms: WallMillis) -> Vec<GroupFinding> {
-        let mut findings = Vec::from_iter(retention(&self.overview.lag).into_iter().chain(self.fault(now_ms)));
+        let faults = [retention(&self.overview.lag), self.discarded(now_ms), self.fault(now_ms), self.waiting()];
+        let mut findings = Vec::from_iter(faults.into_iter().flatten());
         let progress = self.progress();
         if findings.is_empty() || progress.health >= GroupHealth::Troubled {
             findings.push(progress);
         }
         findings
+    }
+
+    /// Records that a share group has given up in the last day.
+    fn discarded(&self, now_ms: WallMillis) -> Option<GroupFinding> {
+        let retries = self.retries?;
+        let age_ms = Some(now_ms.saturating_sub(retries.last_discarded_ms?).max(0)).filter(|it| *it < DISCARDED_MS)?;
+        let (records, age) = (counted(retries.discarded, "record"), time_span(age_ms - age_ms % 1000));
+        let advice = format!(
+            "The last was discarded {age} ago. Such records are not delivered again, but are copied to the group's \
+             dead-letter topic if it has one. To retry for longer, set ottla.share.backoff.ms."
+        );
+        let sentence = format!("The group has discarded {records} that reached share.delivery.count.limit");
+        Some(finding(GroupHealth::Losing, &sentence, &advice))
+    }
+
+    fn waiting(&self) -> Option<GroupFinding> {
+        let count = self.retries.map(|retries| retries.waiting).filter(|count| *count > 0)?;
+        let sentence = format!("The group has {} waiting for a retry", counted(count, "record"));
+        Some(finding(GroupHealth::Neutral, &sentence, "They are delivered again when their back-off ends."))
     }
 
     /// The newest of the recent rebalances that a fault of a consumer has caused.

@@ -8,10 +8,12 @@ use serde::Serialize;
 
 use super::choice::{partition_list, topic_named};
 use super::reset::LOG_END;
+use ottla_admin::delays::ShareRetries;
 use ottla_admin::groups::{GroupFacts, GroupLag, GroupOverview, GroupPartitionLag, LagTrend, Rebalance};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
+use ottla_client::facts::share_retries;
 use ottla_client::{ClientError, GroupMembership, KafkaClient, KeptOffset, MemberDescription, PartitionName, Visible};
 
 /// Groups that are asked about at the same time.
@@ -39,6 +41,8 @@ pub struct GroupReport {
     pub rebalances: Vec<Rebalance>,
     /// Since when rebalances are known; `None` if the coordinator keeps no facts.
     pub counted_since_ms: Option<WallMillis>,
+    /// Only of a share group, and only if the brokers report them.
+    pub retries: Option<ShareRetries>,
 }
 
 /// A member, and what it reads.
@@ -70,6 +74,9 @@ impl GroupReport {
     /// `None` if there is no such group.
     pub async fn of(client: &KafkaClient, id: &str) -> Result<Option<GroupReport>, ClientError> {
         let Some(mut report) = GroupReport::of_commits(client, id).await? else { return Ok(None) };
+        if report.overview.group_type == "share" && report.counted_since_ms.is_some() {
+            report.retries = share_retries(client, id).await.ok();
+        }
         let name = |partition: &ReportedPartition| PartitionName::new(&partition.topic, partition.partition);
         let uncommitted: Vec<_> =
             report.partitions.iter_mut().filter(|partition| partition.committed.is_none()).collect();
@@ -133,6 +140,7 @@ impl GroupReport {
             partitions_left_out: facts.partitions_left_out,
             rebalances: facts.rebalances,
             counted_since_ms: Some(facts.counted_since_ms),
+            retries: None,
         }
     }
 }

@@ -6,9 +6,11 @@ use super::input_lines::LineRules;
 use super::json_line::{PartNote, parse_noted_line};
 use super::kafka_lines::KafkaLineReader;
 use super::record::OutgoingRecord;
+use ottla_base::env::Env;
 use ottla_base::ids::PartitionIndex;
 use ottla_base::phrases::printable;
 use ottla_records::Header;
+use ottla_records::due::DELIVER_AT;
 
 /// The format of an input.
 pub struct LineFormat {
@@ -18,6 +20,8 @@ pub struct LineFormat {
     pub partition: Option<PartitionIndex>,
     /// Every record gets these, behind its own.
     pub headers: Vec<Header>,
+    /// The clock, and the milliseconds after which a record is due, counted from when its line is read.
+    pub delay: Option<(Env, i64)>,
 }
 
 /// What a line holds.
@@ -60,6 +64,10 @@ impl LineFormat {
         };
         record.partition = self.partition.or(record.partition);
         record.headers.extend_from_slice(&self.headers);
+        if let Some((env, delay_ms)) = &self.delay {
+            let due_ms = env.wall_ms().saturating_add(*delay_ms);
+            record.headers.push(Header { key: DELIVER_AT.into(), value: Some(due_ms.to_string().into()) });
+        }
         Ok((record, notes))
     }
 
@@ -80,7 +88,7 @@ mod tests {
 
     fn parse(rules: LineRules, line: &'static [u8]) -> Result<(Option<Bytes>, Option<Bytes>), String> {
         let meaning = LineMeaning::KeyAndValue { separator: "\t".into(), empty_is_tombstone: true };
-        let format = LineFormat { rules, meaning, partition: None, headers: Vec::new() };
+        let format = LineFormat { rules, meaning, partition: None, headers: Vec::new(), delay: None };
         format.parse(line.into()).map(|(record, _)| (record.key, record.value))
     }
 

@@ -131,7 +131,7 @@ impl SeedTarget<'_> {
         }
         let meaning = if *is_json { LineMeaning::Json { keeps_partition: true } } else { LineMeaning::Value(None) };
         let handling = LineHandling {
-            format: LineFormat { rules: LineRules::Saved, meaning, partition: None, headers: Vec::new() },
+            format: LineFormat { rules: LineRules::Saved, meaning, partition: None, headers: Vec::new(), delay: None },
             encoder: encoder.parts.iter().any(Option::is_some).then_some(encoder),
             checks: Some(InputChecks::new(self.warn)),
         };

@@ -71,6 +71,10 @@ fn figures(report: &GroupReport) -> Markup {
             (stat("Time lag", shown(lag.time_ms.map(time_span)), "age of the oldest unread record"))
             @let limit = if lag.deletion_ms.is_some() { setting } else { "no expiry detected" };
             (stat("Unread records expire in", shown(lag.deletion_ms.map(time_span)), limit))
+            @if let Some(retries) = report.retries {
+                (stat("Waiting", grouped(retries.waiting), "records in back-off"))
+                (stat("Discarded", grouped(retries.discarded), "records, since the brokers started"))
+            }
             (stat("Members", grouped(*members as u64), counted(*recent_rebalances, "rebalance") + " in the last hour"))
         }
     }

@@ -2,6 +2,7 @@
 
 mod activity;
 mod creating;
+mod delays;
 mod deleting;
 mod list;
 mod partitions;

@@ -26,12 +26,13 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let (answer, tier) = join(client.partition_loads(&topic.name), client.tier_overview(Some(&topic.name))).await;
     let tier = tier.unwrap_or_default();
     let stored = tier.topics.get(&topic.name);
-    let moves = reassignments(&visit, &topic).await;
+    let (moves, delay) = join(reassignments(&visit, &topic), super::delays::section(&visit, &topic)).await;
     let body = html! {
         (missing_loads(answer.as_ref().map(|loads| &loads.silent[..])))
         @if let Ok(loads) = &answer {
             (figures(&loads.total, loads.partitions.len() >= topic.partitions.len(), stored))
         }
+        (delay)
         (table(&visit, &topic, answer.as_ref().ok(), &moves, &tier))
     };
     topic_page(&visit, &topic.name, "")

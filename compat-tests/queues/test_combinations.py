@@ -1,0 +1,86 @@
+"""Delay topics with restores, mirrors, quotas and streams groups."""
+
+import os
+import socket
+import struct
+from contextlib import closing
+from pathlib import Path
+
+from confluent_kafka import ConsumerGroupTopicPartitions
+from delayed import TARGET, WEEK_MS, Reader, await_waiting, create, now_ms, pair, produce, record
+
+from harness import admin_requests
+from harness.stores import must
+from harness.waiting import LIMIT_S, until
+from harness.web import Site
+
+
+def test_a_restored_topic_delivers_only_what_was_waiting(site: Site, work: Path) -> None:
+    pair(site)
+    assert produce(site, [record("waits", now_ms() + WEEK_MS), record("delivered", 0)]) == []
+    with closing(Reader(site)) as reader:
+        assert reader.values(1) == ["delivered"]
+        must(os.environ["OTTLA_BIN"], "backup", "--data-dir", site.node().data, work / "backup")
+        site.ottla("topics", "delete", "later", "--yes")
+        restore = ("restore-topic", str(work / "backup"), "--topic", "later", "--as", "again")
+        assert "after the restore" in site.ottla(*restore, "--set", f"{TARGET}=orders", code=2)
+        site.ottla(*restore)
+        assert TARGET not in admin_requests.own_settings(site.bootstrap, "again")
+        site.ottla("configs", "set", "--topic", "again", f"{TARGET}=orders")
+        assert produce(site, [record("new", 1)], "again") == []
+        assert reader.values(2) == ["delivered", "new"]
+
+
+def test_a_mirror_delivers_after_the_cutover(site: Site, work: Path) -> None:
+    def mirror(*words: str, code: int = 0) -> str:
+        return site.ottla("cluster-mirrors", "--mirror", "m", *words, code=code)
+
+    with Site(work / "source") as source:
+        pair(source)
+        assert produce(source, [record("waits", now_ms() + WEEK_MS), record("delivered", 0)]) == []
+        await_waiting(source, 1)
+        (work / "source.properties").write_text(f"bootstrap.servers={source.bootstrap}\n")
+        mirror("--create", "--mirror-config", str(work / "source.properties"))
+        mirror("--start", "--topics", ".*")
+        until("the copy has a target", lambda: TARGET in admin_requests.own_settings(site.bootstrap, "later"))
+        source.ottla("configs", "delete", "--topic", "later", TARGET)
+        assert produce(source, [record("after the cutover", 1)]) == []
+        assert "stop both topics together" in mirror("--stop", "--topics", "orders", "--timeout", "3s", code=1)
+        mirror("--stop")
+    with closing(Reader(site)) as reader:
+        assert reader.values(2) == ["delivered", "after the cutover"]
+    await_waiting(site, 1)
+
+
+def test_default_quotas_do_not_throttle_deliveries(site: Site) -> None:
+    create(site, "later", {TARGET: "orders"})
+    assert produce(site, [record("x" * 10_000, 0)] * 300) == []
+    site.ottla("configs", "set", "--default-user", "producer_byte_rate=1000")
+    create(site, "orders")
+    with closing(Reader(site)) as reader:
+        assert len(reader.values(300)) == 300
+
+
+def test_a_streams_group_cannot_declare_a_target(site: Site) -> None:
+    """The broker creates the changelog with the settings that a member declares in StreamsGroupHeartbeat."""
+    def text(value: str) -> bytes:
+        return bytes([len(value) + 1]) + value.encode()
+
+    def heartbeat() -> bytes:
+        changelog = text("app-log") + struct.pack(">ih", 0, 0) + b"\2" + text(TARGET) + text("orders") + b"\0\0"
+        subtopology = text("0") + b"\2" + text("input") + b"\1\2" + changelog + b"\1\1\1\0"
+        topology = b"\1" + struct.pack(">i", 0) + b"\2" + subtopology + b"\0"
+        body = (text("app") + text("member") + struct.pack(">ii", 0, 0) + b"\0\0" + struct.pack(">i", 30_000) + topology
+                + b"\1\1\1" + text("process") + b"\xff\1\0\0\0\0")
+        request = struct.pack(">hhihb", 88, 0, 1, -1, 0) + body
+        host, port = site.bootstrap.split(":")
+        with socket.create_connection((host, int(port)), LIMIT_S) as link, link.makefile("rb") as response:
+            link.sendall(struct.pack(">i", len(request)) + request)
+            return response.read(int.from_bytes(response.read(4), "big"))
+
+    create(site, "orders")
+    create(site, "input")
+    site.ottla("configs", "set", "--group", "app", "streams.initial.rebalance.delay.ms=0")
+    site.admin().list_consumer_group_offsets([ConsumerGroupTopicPartitions("app")])["app"].result(LIMIT_S)
+    until("the topic is rejected", heartbeat, lambda response: b"cannot have ottla.delay.target" in response)
+    assert "app-log" not in admin_requests.partitions(site.bootstrap)

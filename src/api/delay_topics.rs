@@ -1,0 +1,97 @@
+//! What requests may do with delay topics: set a target, produce, and touch the state of the delivery.
+//!
+//! Invariant: the broker writes to a target only because someone who may read the delay topic and write to the target
+//! has connected the two.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::context::{Context, Services};
+use ottla_admin::delays::DelayedPartition;
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_base::ids::DELAY_GROUP_PREFIX;
+use ottla_config::TimestampType;
+use ottla_config::queues::{DELAY_TARGET, DelaySettings, delay_target};
+use ottla_metadata::{ResourceKind, SettingAlteration, SettingMap};
+use ottla_partitions::{AppendRefused, Partition};
+use ottla_records::due::{DueRules, check_due};
+use ottla_security::acl::{Operation, ResourceType};
+
+/// The service principal and the client ID of the deliveries.
+pub const DELAY_SERVICE: &str = "ottla-delay";
+
+/// Sets what [`delayed_partitions`] calls, because the deliveries run above this crate. Later calls have no effect.
+pub fn report_delays_with(services: &Services, reporter: Box<dyn Fn() -> Vec<DelayedPartition> + Send + Sync>) {
+    services.delays.get_or_init(|| reporter);
+}
+
+/// The partitions of delay topics that this broker delivers.
+pub fn delayed_partitions(services: &Services) -> Vec<DelayedPartition> {
+    services.delays.get().map(|report| report()).unwrap_or_default()
+}
+
+/// Rejects giving `topic` this target without the permissions that the delivery uses.
+pub(crate) fn authorize_target(ctx: &Context, topic: &str, target: &str) -> Result<(), ApiError> {
+    let denied = |_| {
+        let why = format!(
+            "Setting {DELAY_TARGET} requires the Read permission on topic {topic}, and the Write permission on topic \
+             {target}."
+        );
+        ApiError::new(ErrorCode::TopicAuthorizationFailed, why)
+    };
+    ctx.require(Operation::Read, ResourceType::Topic, topic).map_err(denied)?;
+    ctx.require(Operation::Write, ResourceType::Topic, target).map_err(denied)
+}
+
+/// As [`authorize_target`], if an alteration sets a target. It is checked even if it seems unchanged, because this
+/// node's metadata may be behind.
+pub(crate) fn authorize_change(ctx: &Context, asked: &SettingAlteration) -> Result<(), ApiError> {
+    match delay_target(&asked.alteration.applied(&SettingMap::new())).filter(|_| asked.kind == ResourceKind::Topic) {
+        Some(target) => authorize_target(ctx, &asked.name, target),
+        None => Ok(()),
+    }
+}
+
+/// Rejects a client's change to the group in which a delay topic keeps its cursor.
+pub(crate) fn check_group(ctx: &Context, group: &str) -> Result<(), ApiError> {
+    let Some(topic) = group.strip_prefix(DELAY_GROUP_PREFIX).filter(|_| !ctx.principal.is_service()) else {
+        return Ok(());
+    };
+    let why = format!("This group records which records of the delay topic {topic} have been delivered.");
+    let is_used = delay_target(&ctx.services.metadata.image().settings.of(ResourceKind::Topic, topic)).is_some();
+    if is_used { Err(ApiError::new(ErrorCode::GroupAuthorizationFailed, why)) } else { Ok(()) }
+}
+
+/// Rejects a client's use of the transactional IDs of deliveries.
+pub(crate) fn check_transactional_id(ctx: &Context, id: &str) -> Result<(), ErrorCode> {
+    let is_reserved = id.starts_with(DELAY_GROUP_PREFIX) && !ctx.principal.is_service();
+    if is_reserved { Err(ErrorCode::TransactionalIdAuthorizationFailed) } else { Ok(()) }
+}
+
+/// Rejects a batch that has no valid due times, or that would block the partition because the target rejects it.
+pub(crate) async fn check_produced(
+    services: &Services,
+    partition: &Arc<Partition>,
+    delay: &DelaySettings,
+    batch: &Bytes,
+) -> Result<(), AppendRefused> {
+    partition.check_format(batch).await?;
+    let target =
+        services.config.load().topic(&services.metadata.image().settings.of(ResourceKind::Topic, &delay.target));
+    let rules = DueRules {
+        now_ms: services.env.wall_ms(),
+        delay_ms_max: delay.delay_ms_max,
+        has_append_time: partition.settings().message_timestamp_type == TimestampType::LogAppendTime,
+        target_bytes_max: usize::try_from(target.max_message_bytes).unwrap_or(0),
+        is_target_compacted: target.cleanup_policy.compact,
+    };
+    let checked = batch.clone();
+    services.env.blocking(move || check_due(&checked, &rules)).await?;
+    let strategies = target.schema_validation();
+    if strategies != [None; 2] {
+        let check_schemas = services.schema_check.get().ok_or(ErrorCode::NotEnoughReplicas)?;
+        check_schemas(delay.target.clone(), strategies, batch.clone()).await?;
+    }
+    Ok(())
+}

@@ -1,0 +1,73 @@
+//! The records of share groups that wait for a retry, and those that have run out of retries.
+//!
+//! Invariant: the counts of discarded records outlast their share partitions, which close when a group's last member
+//! leaves. That is often the moment at which someone looks.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use parking_lot::Mutex;
+
+use crate::audit_limit::AuditLimit;
+use ottla_admin::delays::ShareRetries;
+use ottla_base::env::Env;
+use ottla_base::ids::{PartitionIndex, TopicName};
+use ottla_coordinator::share::SharePartitionKey;
+
+const PARTITIONS_MAX: usize = 10_000;
+const WARNING_PERIOD: Duration = Duration::from_secs(10);
+
+/// The retries of one share partition.
+#[derive(Clone)]
+pub struct PartitionRetries {
+    pub group: Arc<str>,
+    pub topic: TopicName,
+    pub partition: PartitionIndex,
+    pub retries: ShareRetries,
+}
+
+/// The share partitions that have discarded records since this broker started.
+pub(super) struct DiscardedRecords {
+    counts: Mutex<BTreeMap<SharePartitionKey, PartitionRetries>>,
+    warnings: AuditLimit,
+}
+
+impl PartitionRetries {
+    pub(super) fn new(key: &SharePartitionKey, topic: &TopicName) -> PartitionRetries {
+        let (group, retries) = (Arc::clone(&key.group), ShareRetries::default());
+        PartitionRetries { group, topic: topic.clone(), partition: key.partition, retries }
+    }
+}
+
+impl DiscardedRecords {
+    pub(super) fn new() -> DiscardedRecords {
+        DiscardedRecords { counts: Mutex::default(), warnings: AuditLimit::one_in(WARNING_PERIOD) }
+    }
+
+    pub(super) fn all(&self) -> BTreeMap<SharePartitionKey, PartitionRetries> {
+        self.counts.lock().clone()
+    }
+
+    /// Counts records that have reached the delivery limit, and warns.
+    pub(super) fn note(&self, env: &Env, (key, topic): (&SharePartitionKey, &TopicName), count: i64) {
+        let total = {
+            let mut counts = self.counts.lock();
+            if counts.len() >= PARTITIONS_MAX && !counts.contains_key(key) {
+                let oldest = counts.iter().min_by_key(|(_, it)| it.retries.last_discarded_ms).map(|it| it.0.clone());
+                oldest.into_iter().for_each(|oldest| drop(counts.remove(&oldest)));
+            }
+            let retries = &mut counts.entry(key.clone()).or_insert_with(|| PartitionRetries::new(key, topic)).retries;
+            *retries =
+                retries.plus(ShareRetries { waiting: 0, discarded: count, last_discarded_ms: Some(env.wall_ms()) });
+            retries.discarded
+        };
+        if let Some(left_out) = self.warnings.admit(env.now()) {
+            tracing::warn!(
+                group = &*key.group, %topic, partition = key.partition, records = count, total, left_out,
+                "share group discarded records that reached share.delivery.count.limit; to retry for longer, set \
+                 ottla.share.backoff.ms"
+            );
+        }
+    }
+}

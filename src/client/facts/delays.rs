@@ -1,0 +1,53 @@
+//! The records that wait in a delay topic or in a share group, from the leaders of their partitions.
+
+use serde::Serialize;
+
+use crate::client::KafkaClient;
+use crate::error::ClientError;
+use ottla_admin::delays::{DelayedPartition, DelaysInquiry, ShareRetries, ShareRetriesInquiry};
+
+/// The delivery of a delay topic. The sums are `None` unless every partition has reported them.
+#[derive(Debug, Serialize)]
+pub struct DelayOverview {
+    pub target: String,
+    pub waiting: Option<i64>,
+    /// In milliseconds since 1970. Also `None` if nothing waits.
+    pub next_due_ms: Option<i64>,
+    /// How long the most overdue record has been due.
+    pub lateness_ms: Option<i64>,
+    /// The different problems of its partitions.
+    pub problems: Vec<String>,
+    pub partitions: Vec<DelayedPartition>,
+}
+
+/// `None` if no broker delivers from this topic, which has `count` partitions.
+pub async fn delay_overview(
+    client: &KafkaClient,
+    topic: &str,
+    count: usize,
+) -> Result<Option<DelayOverview>, ClientError> {
+    let answers = client.ask_all(&DelaysInquiry { topic: topic.to_owned() }).await?.answers;
+    let mut partitions = Vec::from_iter(answers.into_iter().flat_map(|(_, partitions)| partitions));
+    // During a leader change, two brokers may report a partition.
+    partitions.sort_by_key(|delayed| delayed.partition);
+    partitions.dedup_by_key(|delayed| delayed.partition);
+    let Some(target) = partitions.first().map(|first| first.target.clone()) else { return Ok(None) };
+    let waiting = partitions.iter().map(|it| it.waiting).sum::<Option<i64>>().filter(|_| partitions.len() >= count);
+    let mut problems = Vec::from_iter(partitions.iter().filter_map(|delayed| delayed.problem.clone()));
+    problems.sort_unstable();
+    problems.dedup();
+    Ok(Some(DelayOverview {
+        target,
+        waiting,
+        next_due_ms: waiting.and(partitions.iter().filter_map(|delayed| delayed.next_due_ms).min()),
+        lateness_ms: waiting.and(partitions.iter().filter_map(|delayed| delayed.lateness_ms).max()),
+        problems,
+        partitions,
+    }))
+}
+
+/// The retries of a share group on the brokers that respond.
+pub async fn share_retries(client: &KafkaClient, group: &str) -> Result<ShareRetries, ClientError> {
+    let answers = client.ask_all(&ShareRetriesInquiry { group: group.to_owned() }).await?.answers;
+    Ok(answers.into_iter().fold(ShareRetries::default(), |sum, (_, retries)| sum.plus(retries)))
+}

@@ -1,0 +1,21 @@
+//! Rejects a target that a delay topic could not deliver to. Pure.
+
+use crate::delay_topics::{check_route, partition_mismatch};
+use ottla_base::error::{ApiError, ErrorCode};
+use ottla_config::queues::delay_target;
+use ottla_image::ClusterImage;
+use ottla_image::settings::SettingMap;
+
+/// Checks the settings `next` of a topic with `partitions` partitions, if they have another target than `current`.
+pub(super) fn check_new_target(
+    image: &ClusterImage,
+    (name, partitions): (&str, usize),
+    current: &SettingMap,
+    next: &SettingMap,
+) -> Result<(), ApiError> {
+    let Some(target) = delay_target(next).filter(|target| Some(*target) != delay_target(current)) else {
+        return Ok(());
+    };
+    let why = check_route(image, name, next).err().or_else(|| partition_mismatch(image, (name, partitions), target));
+    why.map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::InvalidConfig, format!("Invalid delay topic: {why}."))))
+}

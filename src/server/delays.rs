@@ -1,0 +1,24 @@
+//! Starts the delayed delivery of a broker.
+
+use std::net::Ipv4Addr;
+use std::sync::Arc;
+
+use ottla_api::{DELAY_SERVICE, Services, in_process_client, report_delays_with};
+use ottla_base::env::spawn_vital;
+use ottla_broker::principal::Principal;
+use ottla_delay::{DelayParts, Delays};
+
+pub(super) fn start(services: &Arc<Services>) {
+    let (running, here) = (Arc::downgrade(services), (Ipv4Addr::LOCALHOST, 0).into());
+    let delays = Delays::new(DelayParts {
+        env: services.env.clone(),
+        config: services.config.clone(),
+        metadata: services.metadata.clone(),
+        partitions: services.partitions.clone(),
+        client: Box::new(move || {
+            Some(in_process_client(&running.upgrade()?, Principal::of_service(DELAY_SERVICE), here, DELAY_SERVICE))
+        }),
+    });
+    spawn_vital(&services.env, "delayed delivery", Arc::clone(&delays).run());
+    report_delays_with(services, Box::new(move || delays.report()));
+}
