@@ -27,6 +27,7 @@ use std::sync::Mutex;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster::balancing::run_balancing;
+use cluster::delays::run_delays;
 use cluster::full_disk::run_full_disk;
 use cluster::lost_majority::run_lost_majority;
 use cluster::mirroring::run_mirroring;
@@ -37,7 +38,7 @@ use cluster::{run_broker, run_cluster};
 #[cfg(feature = "sabotage")]
 use ottla::sabotage;
 #[cfg(feature = "sabotage")]
-use ottla_base::sabotage::{RepairSabotage, choose_in_repair};
+use ottla_base::sabotage::{DelaySabotage, RepairSabotage, choose_in_delay, choose_in_repair};
 use report::{BrokenInvariant, Report};
 
 /// Seeds of an everyday run: of one broker, of a cluster, and of a cluster that loses most of its voters.
@@ -46,6 +47,8 @@ const CLUSTER_SEEDS: u64 = 6;
 const LOST_MAJORITY_SEEDS: u64 = 24;
 /// Of a cluster with a schema registry.
 const REGISTRY_SEEDS: u64 = 6;
+/// Of a cluster with a delay topic.
+const DELAY_SEEDS: u64 = 8;
 /// Of a cluster that drains and balances.
 const BALANCING_SEEDS: u64 = 8;
 /// Of two clusters, of which one mirrors the other.
@@ -130,6 +133,11 @@ fn lost_majority_seeds_elect_no_empty_log() {
 #[test]
 fn registry_seeds_give_no_id_twice() {
     play_seeds("registry_seeds_give_no_id_twice", REGISTRY_SEEDS, run_registry);
+}
+
+#[test]
+fn delay_seeds_deliver_once_and_never_early() {
+    play_seeds("delay_seeds_deliver_once_and_never_early", DELAY_SEEDS, run_delays);
 }
 
 #[test]
@@ -311,8 +319,6 @@ const OF_SICK_DISKS: [RepairSabotage; 6] = {
 #[cfg(feature = "sabotage")]
 #[test]
 fn every_sabotage_of_sick_disks_is_found() {
-    let wanted = std::env::var("OTTLA_SABOTAGE").unwrap_or_else(|_| "all".to_owned());
-    let is_wanted = |fault: &&RepairSabotage| ["all", "sample", &format!("{fault:?}")].contains(&&*wanted);
     for fault in OF_SICK_DISKS.iter().filter(is_wanted) {
         let run = if *fault == RepairSabotage::SpaceUnclaimed { run_full_disk } else { run_sick_disks };
         choose_in_repair(Some(*fault));
@@ -321,6 +327,30 @@ fn every_sabotage_of_sick_disks_is_found() {
         let BrokenInvariant { seed, message, .. } = found.unwrap_or_else(|| panic!("{fault:?} is not found"));
         println!("{fault:?}: seed {seed}: {message}");
     }
+}
+
+#[cfg(feature = "sabotage")]
+const OF_DELAYS: [DelaySabotage; 5] = {
+    use DelaySabotage::*;
+    [DeliveredEarly, CommitAssumed, AbortAssumed, LateRecordSkipped, WaitingRecordsReleased]
+};
+
+#[cfg(feature = "sabotage")]
+#[test]
+fn every_sabotage_of_delayed_delivery_is_found() {
+    for fault in OF_DELAYS.iter().filter(is_wanted) {
+        choose_in_delay(Some(*fault));
+        let found = (1..=100).find_map(|seed| run_delays(seed, false).err());
+        choose_in_delay(None);
+        let BrokenInvariant { seed, message, .. } = found.unwrap_or_else(|| panic!("{fault:?} is not found"));
+        println!("{fault:?}: seed {seed}: {message}");
+    }
+}
+
+#[cfg(feature = "sabotage")]
+fn is_wanted(fault: &impl std::fmt::Debug) -> bool {
+    let wanted = std::env::var("OTTLA_SABOTAGE").unwrap_or_else(|_| "all".to_owned());
+    ["all", "sample", &format!("{fault:?}")].contains(&&*wanted)
 }
 
 #[cfg(feature = "sabotage")]
@@ -358,7 +388,7 @@ fn selected(faults: &[sabotage::Sabotage]) -> Vec<sabotage::Sabotage> {
             faults.choose_multiple(&mut random, faults.len().div_ceil(5)).copied().collect()
         }
         "MergedOverGap" | "CopiesForgotten" => Vec::new(),
-        name if OF_SICK_DISKS.iter().any(|fault| format!("{fault:?}") == name) => Vec::new(),
+        _ if OF_SICK_DISKS.iter().any(is_wanted) || OF_DELAYS.iter().any(is_wanted) => Vec::new(),
         name => {
             let every = [
                 sabotage::OF_BROKERS,

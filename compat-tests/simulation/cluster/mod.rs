@@ -11,6 +11,7 @@
 pub mod balancing;
 pub mod checker;
 pub mod copies;
+pub mod delays;
 mod evenness;
 pub mod full_disk;
 pub mod lost_majority;
@@ -55,7 +56,6 @@ const HEAL_MS: u64 = 60_000;
 const STOP_MS: u64 = 10_000;
 /// Until no session of a group's member is left.
 const CALM_MS: u64 = 12_000;
-const SCHEMAS: &str = "_schemas";
 
 /// What the world and the clients of one run share.
 pub struct Cluster {
@@ -325,12 +325,8 @@ impl World {
         let leads = |node: &&Rc<Node>| {
             let services = node.services();
             let partition = services.and_then(|services| {
-                let topic = services
-                    .metadata
-                    .image()
-                    .topics
-                    .by_name(if self.cluster.plan.has_registry { SCHEMAS } else { TOPICS[0].0 })?
-                    .id;
+                let topic =
+                    services.metadata.image().topics.by_name(self.cluster.plan.own_topic.unwrap_or(TOPICS[0].0))?.id;
                 services.partitions.of_topic(topic).first().cloned()
             });
             partition.is_some_and(|partition| partition.leader_epoch().is_some())
@@ -389,6 +385,7 @@ impl World {
                     node.disks().set_delay_max(most);
                 }
             }
+            Fault::ClockJump(target, by_ms) => self.node(target).iter().for_each(|node| node.shift_wall_clock(by_ms)),
             Fault::DisksAsUsual => self.mend_disks(),
             Fault::Cut(a, b) => self.sim().partition(a, b),
             Fault::CutOneWay(from, to) => self.sim().partition_oneway(from, to),
@@ -458,7 +455,7 @@ impl World {
     /// Cuts the leader of a partition off from the other nodes.
     fn isolate(&mut self, index: usize) {
         let Some((topic, partition)) =
-            self.cluster.plan.has_registry.then_some((SCHEMAS, 0)).or(topic_partitions().nth(index))
+            self.cluster.plan.own_topic.map(|topic| (topic, 0)).or(topic_partitions().nth(index))
         else {
             return;
         };

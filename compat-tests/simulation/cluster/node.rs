@@ -16,7 +16,7 @@ use rand_chacha::ChaCha12Rng;
 use tokio::sync::Notify;
 
 use super::mirroring::MirrorSide;
-use super::plan::Plan;
+use super::plan::{Plan, SCHEMAS};
 use crate::client::WALL_START_MS;
 use crate::net::SimulatedNet;
 use crate::run_state::RunState;
@@ -45,6 +45,8 @@ pub struct Node {
     disks: RefCell<Rc<SimulatedDisks>>,
     store: Option<SimulatedStore>,
     life: Cell<u32>,
+    /// How far its wall clock is ahead of the world's.
+    pub skew_ms: Cell<i64>,
     has_stopped: Cell<bool>,
     /// Words of the error with which it may end by itself.
     allowed_end: Cell<Option<&'static str>>,
@@ -63,6 +65,7 @@ impl Node {
             disks: RefCell::new(Rc::new(SimulatedDisks::new(cluster_id, KafkaUuid::ZERO))),
             store,
             life: Cell::new(0),
+            skew_ms: Cell::new(0),
             has_stopped: Cell::new(false),
             allowed_end: Cell::new(None),
             has_ended: Cell::new(false),
@@ -120,6 +123,11 @@ impl Node {
     /// The running process, if there is one.
     pub fn process(&self) -> Option<Process> {
         self.process.borrow().clone()
+    }
+
+    pub fn shift_wall_clock(&self, by_ms: i64) {
+        self.skew_ms.set(self.skew_ms.get() + by_ms);
+        self.process().iter().for_each(|process| process.env.shift_wall_clock(by_ms));
     }
 
     /// Tells its process to stop in good order.
@@ -214,7 +222,7 @@ impl Node {
                 ("share.coordinator.state.topic.replication.factor", "3".to_owned()),
             ]);
         }
-        if plan.has_registry {
+        if plan.own_topic == Some(SCHEMAS) {
             settings.push(("ottla.registry.listener", format!("0.0.0.0:{}", super::schemas::PORT)));
             settings.push(("ottla.registry.timeout.ms", "3000".to_owned()));
         }
@@ -244,6 +252,7 @@ pub async fn live(run: Rc<RunState>, node: Rc<Node>, plan: Rc<Plan>, seed: u64) 
     // A crash may come with a wall clock that is set anew.
     let lot = seed ^ (u64::from(life) << 8) ^ (node.index as u64 + 1);
     let skew_ms = ChaCha12Rng::seed_from_u64(lot).random_range(-500..2_000);
+    node.skew_ms.set(skew_ms);
     let wall_ms = WALL_START_MS + run.now_ms() as i64 + skew_ms;
     let number = seed.wrapping_mul(1_000).wrapping_add(u64::from(life)).wrapping_mul(8) + node.index as u64;
     let env = Env::simulated(number, wall_ms, Arc::new(SimulatedNet));

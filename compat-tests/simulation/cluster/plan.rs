@@ -21,6 +21,8 @@ pub const NODES: [&str; 6] = ["node-1", "node-2", "node-3", "node-4", "node-5", 
 pub const COPY_NODES: [&str; 3] = ["copy-1", "copy-2", "copy-3"];
 /// The hosts that clients run on.
 pub const HOSTS: [&str; 3] = ["north", "east", "south"];
+/// The topic of the schema registry.
+pub const SCHEMAS: &str = "_schemas";
 
 /// What a node is (`process.roles`).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -84,6 +86,8 @@ pub enum Fault {
     Resume,
     /// Every write and every sync takes up to this long from now on.
     DiskDelay(Target, Duration),
+    /// Its wall clock jumps by so many milliseconds, until its next start.
+    ClockJump(Target, i64),
     /// All disks are as fast as usual.
     DisksAsUsual,
     /// Bytes between two hosts are lost, and with them connections.
@@ -128,8 +132,8 @@ pub struct Plan {
     pub is_quiet: bool,
     /// At the end all nodes are told to stop at once, instead of a power cut.
     pub stops_at_once: bool,
-    /// The brokers serve the schema registry, and its topic takes the place of the others.
-    pub has_registry: bool,
+    /// The topic that takes the place of the usual ones. With [`SCHEMAS`], the brokers serve the schema registry.
+    pub own_topic: Option<&'static str>,
     /// Stalls are detected, disks are scrubbed and logs are compacted within seconds.
     pub has_sick_disks: bool,
     /// Clients rest so many times as long as usual.
@@ -228,7 +232,8 @@ impl Plan {
 
     /// A cluster whose only topic is the registry's. Beside the usual faults, its leader is killed or cut off often.
     pub fn draw_registry(rng: &mut ChaCha12Rng) -> Plan {
-        let mut plan = Plan { has_registry: true, load_ends_ms: 36_000, is_quiet: false, ..Plan::draw_cluster(rng) };
+        let own_topic = Some(SCHEMAS);
+        let mut plan = Plan { own_topic, load_ends_ms: 36_000, is_quiet: false, ..Plan::draw_cluster(rng) };
         plan.faults.retain(|(_, fault)| !matches!(fault, Fault::Wipe(_)));
         for at in [9_000, 25_000] {
             let down_ms = pick(rng, &[20, 300, 1_500, 5_000]);
@@ -260,7 +265,7 @@ impl Plan {
             silence: rng.random_bool(0.5).then(|| (rng.random_range(0..3), rng.random_range(12_000..44_000))),
             is_quiet: rng.random_bool(0.05),
             stops_at_once: rng.random(),
-            has_registry: false,
+            own_topic: None,
             has_sick_disks: false,
             leisure: 1,
             check_logs_ms: 20,
