@@ -10,6 +10,7 @@ from dataclasses import dataclass
 from random import Random
 
 import backup_actions
+import delay_actions
 import disk_actions
 import mirror_actions
 import node_actions
@@ -65,6 +66,9 @@ ACTIONS = {action.name: action for action in [
     Action("rotate-key", "tier", tier_actions.rotate_key, 3, Need.TIER),
     Action("side-copy", "tier", tier_actions.side_copy, 4, Need.TIER, after="backup"),
     Action("restore-cluster", "tier", tier_actions.restore_cluster, 2, Need.TIER, after="upload"),
+    Action("schedule", "delays", delay_actions.schedule, 8, Need.DELAYS),
+    Action("erase-scheduled", "delays", delay_actions.erase_scheduled, 3, Need.DELAYS, after="schedule"),
+    Action("failover-scheduled", "mirror", delay_actions.fail_over_scheduled, 3, Need.SECOND_CLUSTER),
     Action("mirror-start", "mirror", mirror_actions.start, 2, Need.SECOND_CLUSTER),
     Action("mirror-pause", "mirror", mirror_actions.pause, 5, Need.SECOND_CLUSTER),
     Action("mirror-stop", "mirror", mirror_actions.stop_one, 4, Need.SECOND_CLUSTER),

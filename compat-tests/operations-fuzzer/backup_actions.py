@@ -32,7 +32,7 @@ def backup(cluster: Deployment, chance: Random) -> str:
         before = cluster.model.expectations()
         for node in chance.sample(cluster.nodes, len(cluster.nodes)):
             cluster.back_up(node, folders[node.number])
-        cluster.backup = Backup(folders, cluster.model.as_of(before), cluster.drained)
+        cluster.backup = Backup(folders, cluster.model.as_of(before), cluster.drained, cluster.delays.backed_up())
     for folder in folders.values():
         cluster.verify(folder)
     return f"nodes {list(folders)}"
@@ -51,6 +51,7 @@ def restore(cluster: Deployment, _: Random) -> str | None:
             restore_node(cluster, node, saved.folders[node.number])
         cluster.model.topics = copy.deepcopy(saved.topics)
         cluster.drained = saved.drained
+        cluster.delays.restore(saved.delays, is_target_tiered=bool(cluster.tier))
         newest = _recover_newest(cluster)
         eventually("unhealthy", cluster.require_healthy)
         eventually("unserved", lambda: compare_leaders(cluster))

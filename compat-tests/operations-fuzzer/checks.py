@@ -19,6 +19,7 @@ def check_all(cluster: Deployment) -> None:
     await_service(cluster)
     eventually("unhealthy", cluster.require_healthy)
     eventually("unreadable-replica", lambda: compare_replicas(cluster))
+    eventually("no-delivery", lambda: cluster.delays.compare(cluster.reader))
     if tier := cluster.tier:
         eventually("unserved", lambda: compare_tiered(cluster))
         eventually("erased-record", lambda: tier.search(*(node.data for node in cluster.nodes)))

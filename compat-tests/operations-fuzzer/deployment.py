@@ -11,6 +11,7 @@ from enum import Enum
 from http.client import IncompleteRead
 from pathlib import Path
 
+from delay_books import DelayBooks
 from failures import LIMIT_S, NotYet, Violation, eventually, require
 from harness.broker import Target
 from harness.cluster import Cluster, ClusterTarget, Node
@@ -62,6 +63,7 @@ class Need(Enum):
     PREVIOUS_RELEASE = "OTTLA_PREVIOUS_BIN"
     TIER = "a folder as the tier, and a root key"
     SECOND_CLUSTER = "a second cluster of three nodes"
+    DELAYS = "a delay topic"
 
 
 @dataclass(frozen=True)
@@ -69,6 +71,7 @@ class Backup:
     folders: dict[int, Path]
     topics: Topics
     drained: int | None
+    delays: DelayBooks
 
 
 class Deployment(Cluster):
@@ -82,6 +85,7 @@ class Deployment(Cluster):
         self.needs = needs
         self.spare: Node = self.nodes.pop()
         self.model = Model()
+        self.delays = DelayBooks("later", "delivered")
         self.workload = Workload(self.model, self.bootstrap)
         self.reader = Reader(lambda: {node.number: node.bootstrap for node in self.nodes if node.process})
         self.disks: dict[int, SickDisk] = {}

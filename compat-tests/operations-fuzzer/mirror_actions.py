@@ -190,7 +190,7 @@ def retry(cluster: Deployment, chance: Random) -> str | None:
     return _copy_again(pair, chance) if pair.stopped else None
 
 
-def fail_over(cluster: Deployment, chance: Random) -> str:
+def fail_over(cluster: Deployment, chance: Random, *, may_force: bool = True) -> str:
     """By a stop of everything, or by force while the source is dead. The next action on the mirror fails back."""
     pair = pair_of(cluster, chance)
     if pair.stopped:
@@ -199,7 +199,7 @@ def fail_over(cluster: Deployment, chance: Random) -> str:
         pair.other.order("--pause", "--topics", chance.choice(pair.running()))
     pair.write(pair.books, chance)
     before = {value for book in pair.books.values() for _, value in book.values()}
-    if is_forced := chance.random() < 0.7:
+    if is_forced := may_force and chance.random() < 0.7:
         pair.live.cluster.kill()
         pair.other.order("--stop", "--force", "--timeout", "30s", kill=chance)
         for topic, book in pair.books.items():

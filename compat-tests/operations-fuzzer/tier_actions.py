@@ -120,6 +120,7 @@ def restore_cluster(cluster: Deployment, _: Random) -> str:
             shutil.rmtree(node.data)
             cluster.ottla_on(node, "restore-cluster", "--yes", "--brokers", brokers)
         cluster.backup = cluster.drained = None
+        cluster.delays.lose_untiered()
         cluster.start_missing()
         eventually("unhealthy", cluster.require_healthy)
         eventually("unserved", lambda: compare_tiered(cluster))
