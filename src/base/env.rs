@@ -129,6 +129,13 @@ impl Gate {
 #[derive(Clone)]
 pub struct Env(Arc<Inner>);
 
+/// Makes a simulated wall clock jump. It has no effect on the system's clock.
+pub fn shift_wall_clock(env: &Env, by_ms: i64) {
+    if let Wall::From(start_ms, _) = &env.0.wall {
+        start_ms.fetch_add(by_ms, Ordering::Relaxed);
+    }
+}
+
 impl Env {
     /// The real world: system clock, operating-system randomness, kernel sockets.
     pub fn real() -> Env {
@@ -192,13 +199,6 @@ impl Env {
                 since_epoch.map_or(0, |elapsed| elapsed.as_millis() as i64)
             }
             Wall::From(start_ms, start) => start_ms.load(Ordering::Relaxed) + start.elapsed().as_millis() as i64,
-        }
-    }
-
-    /// Makes a simulated wall clock jump. It has no effect on the system's clock.
-    pub fn shift_wall_clock(&self, by_ms: i64) {
-        if let Wall::From(start_ms, _) = &self.0.wall {
-            start_ms.fetch_add(by_ms, Ordering::Relaxed);
         }
     }
 

@@ -11,6 +11,7 @@ use ottla::config::{Config, Sources};
 use ottla::env::Env;
 use ottla::ids::{BrokerId, KafkaUuid};
 use ottla::server::{Server, SimulatedDisks, Start};
+use ottla_base::env::shift_wall_clock;
 use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha12Rng;
 use tokio::sync::Notify;
@@ -127,7 +128,7 @@ impl Node {
 
     pub fn shift_wall_clock(&self, by_ms: i64) {
         self.skew_ms.set(self.skew_ms.get() + by_ms);
-        self.process().iter().for_each(|process| process.env.shift_wall_clock(by_ms));
+        self.process().iter().for_each(|process| shift_wall_clock(&process.env, by_ms));
     }
 
     /// Tells its process to stop in good order.
