@@ -48,7 +48,7 @@ def fail_over_scheduled(cluster: Deployment, chance: Random) -> str:
     _write(books, pair.live.cluster.bootstrap, [0] * 10 + [20_000] * 10 + [WEEK_MS])
     eventually("no-delivery", lambda: books.compare(pair.live.reader))
     pair.other.order("--start", "--topics", f"{name}-.*")
-    describe = ("topics", "describe", books.source)
+    describe = ("configs", "--topic", books.source, "--changed")
     eventually("command", lambda: require(books.target in pair.other.attempt(*describe)[1], "the copy has no target"))
     pair.live.must("configs", "set", "--topic", books.source, "retention.ms=-1")
     pair.live.must("configs", "delete", "--topic", books.source, "ottla.delay.target")
