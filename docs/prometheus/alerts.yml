@@ -100,6 +100,20 @@ groups:
           severity: warning
         annotations:
           description: 'A consumer group is falling behind. Check its consumers. If this lag is normal for the topic, adjust the alert''s threshold.'
+      - alert: OttlaShareRecordsDiscarded
+        expr: 'sum by (job, group, topic) (increase(ottla_share_discarded_records_total{job=~"ottla.*"}[10m])) > 0'
+        for: 0m
+        labels:
+          severity: warning
+        annotations:
+          description: 'A share group discarded records that reached `share.delivery.count.limit`. Check its consumers, and redrive the records if it has a dead-letter topic. To retry for longer, set `ottla.share.backoff.ms`.'
+      - alert: OttlaDelayedRecordsLate
+        expr: 'max by (job, topic) (ottla_delay_lateness_seconds{job=~"ottla.*"}) > 60'
+        for: 5m
+        labels:
+          severity: warning
+        annotations:
+          description: 'Records of a delay topic are more than a minute overdue. Run `ottla topics describe` for the cause.'
       - alert: OttlaCompactionFailed
         expr: 'kafka_log_logcleanermanager_uncleanable_partitions_count{job=~"ottla.*"} > 0'
         for: 0m
@@ -310,3 +324,10 @@ groups:
           severity: warning
         annotations:
           description: 'The broker has reached a memory limit for tracking producers, groups or committed offsets. It rejects new producers, groups or offsets with `POLICY_VIOLATION`; existing ones keep working. There is a limit per principal and a total limit. Both depend on `ottla.memory.bytes`. The broker''s log shows which memory limit was reached, and by which principal. To free memory, delete unused groups and make clients reuse their producer instances. To raise the limits, increase `ottla.memory.bytes`.'
+      - alert: OttlaDelayBlocked
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="delay_blocked"}) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          description: 'The target of a delay topic is missing or unavailable, has a different number of partitions, or rejects a record. The records are kept, and are delivered when the problem is fixed. Run `ottla topics describe` on the delay topic to see the cause. Fix the target topic, or change `ottla.delay.target`.'
