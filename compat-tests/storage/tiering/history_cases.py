@@ -291,7 +291,7 @@ def test_manifest_is_rebuilt_from_the_packs(work: Path) -> None:
             if lost.value in (folder / name).read_bytes():
                 (folder / name).unlink()
         bed.cluster.start()
-        online(bed, "tier", "rebuild", "--yes", code=1, says="the bucket is missing")
+        online(bed, "tier", "rebuild", "--yes", code=1, says="some records are missing from the bucket")
         until("an error", lambda: bed.fetch("t", lost.offset)["error_code"] == STORAGE_ERROR)
         bed.delete_records("t", 2000)
         bed.check("t")

@@ -98,7 +98,8 @@ def test_indexed_tier_gets_a_proof_and_idles_with_a_hole(work: Path) -> None:
         bed.await_rounds()
         before = bed.store.objects("packs")
         bed.await_rounds()
-        assert len(bed.store.objects("packs").keys() - before.keys()) <= 3
+        # Each of the three rounds uploads a pack, and their runs may move to an index once.
+        assert len(bed.store.objects("packs").keys() - before.keys()) <= 4
 
 
 def test_erasure_waits_for_a_bucket_of_another_owner(work: Path) -> None:
