@@ -6,10 +6,10 @@ import struct
 from contextlib import closing
 from pathlib import Path
 
-from confluent_kafka import ConsumerGroupTopicPartitions
 from delayed import TARGET, WEEK_MS, Reader, await_waiting, create, now_ms, pair, produce, record
 
 from harness import admin_requests
+from harness.speaker import Speaker
 from harness.stores import must
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
@@ -81,6 +81,7 @@ def test_a_streams_group_cannot_declare_a_target(site: Site) -> None:
     create(site, "orders")
     create(site, "input")
     site.ottla("configs", "set", "--group", "app", "streams.initial.rebalance.delay.ms=0")
-    site.admin().list_consumer_group_offsets([ConsumerGroupTopicPartitions("app")])["app"].result(LIMIT_S)
+    speaker = Speaker(site.bootstrap)
+    until("the coordinator", lambda: not speaker.call("FindCoordinator", 0, key="app")["error_code"])
     until("the topic is rejected", heartbeat, lambda response: b"cannot have ottla.delay.target" in response)
     assert "app-log" not in admin_requests.partitions(site.bootstrap)
