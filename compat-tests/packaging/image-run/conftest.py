@@ -2,8 +2,8 @@
 
 import os
 
-import containers
 import pytest
+from harness.bridge import make_network
 from harness.report import Unavailable
 
 
@@ -11,4 +11,4 @@ from harness.report import Unavailable
 def container_network() -> None:
     if os.getpid() != 1:
         raise Unavailable("the cases change the network, so they run only in the namespaces of suite.py")
-    containers.make_network()
+    make_network()

@@ -17,12 +17,12 @@ from functools import cache
 from pathlib import Path
 from typing import Any, Self
 
+from harness.bridge import SUBNET
 from harness.report import log
 from harness.stores import must, run
 from harness.waiting import LIMIT_S, until
 
 Service = dict[str, Any]  # as `docker-compose config` prints it
-SUBNET = "10.89.0"
 NUMBERS = itertools.count(2)
 STARTED = "Kafka Server started"
 # What an engine mounts in every container. It runs in the container's folder, and tells the id of process 1.
@@ -63,16 +63,6 @@ def image_tags() -> set[str]:
 def image_config() -> dict[str, Any]:
     """What the Dockerfile says of user, variables, volumes, ports and command."""
     return json.loads((_image_folder() / "config.json").read_text())["Docker"]["config"]
-
-
-def make_network() -> None:
-    """Makes the bridge, and a /run in which `ip netns` leaves nothing behind."""
-    must("sh", "-ec", f"""
-        mount -t tmpfs tmpfs /run
-        ip link set lo up
-        ip link add containers type bridge
-        ip address add {SUBNET}.1/24 dev containers
-        ip link set containers up""")
 
 
 def read_compose(file: Path, **variables: str) -> dict[str, Service]:

@@ -11,8 +11,8 @@ import pytest
 sys.path.append(str(Path(__file__).resolve().parents[1] / "kubernetes"))
 
 from engine import Engine
+from harness.bridge import make_network
 from harness.report import Unavailable
-from runtime import make_network
 
 
 @pytest.fixture(scope="session", autouse=True)

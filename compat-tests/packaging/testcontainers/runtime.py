@@ -21,11 +21,11 @@ from pathlib import Path
 from typing import Any
 
 from container import IMAGE_COMMAND, IMAGE_FOLDER, IMAGE_USER, IMAGE_VARIABLES, SYSTEM_MOUNTS, make_image
+from harness.bridge import SUBNET
 from harness.stores import must
 from harness.waiting import until
 
 Json = dict[str, Any]
-SUBNET = "10.89.0"
 NUMBERS = itertools.count(2)
 # As in the Dockerfile, `sh` is bash, and three directories are volumes. All containers share one hosts file.
 IMAGE_MOUNTS = """
@@ -33,16 +33,6 @@ mount --bind -o ro /bin/bash "root$(readlink -f /bin/sh)"
 for volume in etc/kafka/secrets var/lib/kafka/data mnt/shared/config; do mount --bind root/$volume root/$volume; done
 mount --bind -o ro ../hosts root/etc/hosts
 """
-
-
-def make_network() -> None:
-    """Creates the bridge. The empty /run also hides the socket of any real engine from the libraries."""
-    must("sh", "-ec", f"""
-        mount -t tmpfs tmpfs /run
-        ip link set lo up
-        ip link add containers type bridge
-        ip address add {SUBNET}.1/24 dev containers
-        ip link set containers up""")
 
 
 class Container:
