@@ -69,7 +69,8 @@ impl SkipDamagedArgs {
             match &skipped[..] {
                 _ if self.json => print_json(&skipped),
                 [] => print_line(format_args!(
-                    "The leader of {topic}-{partition} has found no damaged records. Nothing was skipped."
+                    "The leader of {topic}-{partition} has found no damaged records. Nothing was skipped. If \
+                     `ottla status` still reports damage, the leader has just restarted: run the command again."
                 )),
                 ranges => ranges.iter().for_each(|(first, last)| {
                     print_line(format_args!(

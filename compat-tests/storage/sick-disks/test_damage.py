@@ -156,7 +156,9 @@ def test_the_scrubber_repairs_a_follower_without_a_reader(tmp_path: Path, fault:
 
 
 def test_without_a_good_copy_status_names_the_offsets_and_a_command_skips_them(tmp_path: Path) -> None:
-    with SickCluster(tmp_path, 3, settings={**SEALS_AT_ONCE, **SCRUBS_OFTEN, **UNCACHED}) as cluster:
+    # A restarted node that became the leader again would not know of the damage until its next scrub.
+    settings = {**SEALS_AT_ONCE, **SCRUBS_OFTEN, **UNCACHED, "auto.leader.rebalance.enable": "false"}
+    with SickCluster(tmp_path, 3, settings=settings) as cluster:
         cluster.replicated("orders", [1, 2, 3])
         values = cluster.fill("orders")
         cluster.seal(values[-1])
@@ -179,7 +181,7 @@ def test_without_a_good_copy_status_names_the_offsets_and_a_command_skips_them(t
         assert cluster.ottla(SKIP, "--json").split() == ["[[50,50],[99,99]]"]
         del cluster.expected["orders"][99], cluster.expected["orders"][50]
         assert fetch_error(leader, "orders", 50) != CORRUPT_MESSAGE
-        # The other replicas follow in their next repair round, and one of them may become the leader before that.
+        # The other replicas follow in their next repair round.
         cluster.await_repaired()
         cluster.check_data()
         cluster.fill("orders", 1)
