@@ -9,13 +9,16 @@ import os
 import re
 import shlex
 import subprocess
+import threading
+import time
 from collections.abc import Iterator
 from dataclasses import replace
+from http.server import BaseHTTPRequestHandler, HTTPServer
 from pathlib import Path
 
 import pytest
 from command_tree import commands
-from flag_examples import ELSEWHERE, EXAMPLES, FILES, IGNORED, SETUP, UNCHECKED, Example
+from flag_examples import ELSEWHERE, EXAMPLES, FILES, IGNORED, SETUP, Example
 from harness import data_incidents
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
@@ -105,7 +108,7 @@ def _flags_of(row: str) -> set[tuple[str, str]]:
 def test_every_own_flag_is_listed_once() -> None:
     own = {(it.name, flag) for it in commands() for flag in it.flags.keys() - it.shared}
     listed = list({(_command_of(it.line), flag) for it in EXAMPLES for flag, _, _ in _variants(it)})
-    listed += [flag for row in [*ELSEWHERE, *UNCHECKED] for flag in _flags_of(row)]
+    listed += [flag for row in ELSEWHERE for flag in _flags_of(row)]
     assert not own - set(listed), f"add to EXAMPLES: {sorted(own - set(listed))}"
     assert not [it for it in listed if it not in own or listed.count(it) > 1]
 
@@ -139,6 +142,33 @@ def test_copy_makes_no_hard_links(clusters: Clusters) -> None:
     clusters.prepare("backup linked --data-dir $DATA; backup copied --data-dir $DATA --copy")
     for name, has_links in (("linked", True), ("copied", False)):
         assert any(it.is_file() and it.stat().st_nlink > 1 for it in (clusters.work / name).rglob("*")) == has_links
+
+
+def test_rate_slows_a_redrive(clusters: Clusters) -> None:
+    clusters.prepare("topics create paced paced-out; " + "produce paced -f dead.jsonl --json; " * 2)
+    began = time.monotonic()
+    clusters.prepare("redrive paced --to paced-out --rate 1")
+    assert time.monotonic() - began >= 3
+    assert len(clusters.run("consume paced-out --until end")[1].splitlines()) == 4
+
+
+def test_check_asks_the_registry_to_normalize(clusters: Clusters) -> None:
+    """Normalization changes no verdict of the built-in registry, but other registries validate more with it."""
+    class Registry(BaseHTTPRequestHandler):
+        def do_POST(self) -> None:
+            self.rfile.read(int(self.headers["Content-Length"]))
+            verdict = json.dumps({"is_compatible": "normalize=true" not in self.path}).encode()
+            self.send_response(200)
+            self.send_header("Content-Length", str(len(verdict)))
+            self.end_headers()
+            self.wfile.write(verdict)
+
+    with HTTPServer(("127.0.0.1", 0), Registry) as server:
+        threading.Thread(target=server.serve_forever, daemon=True).start()
+        line = f"schemas check s string.avsc --url http://127.0.0.1:{server.server_port}"
+        codes = [clusters.run(line + flag)[0] for flag in ("", " --normalize")]
+        server.shutdown()
+    assert codes == [0, 1]
 
 
 def test_history_adds_metrics(clusters: Clusters) -> None:

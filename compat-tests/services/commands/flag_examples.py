@@ -214,14 +214,10 @@ ELSEWHERE = {
     "restore-cluster --list --restore-point": "storage/tiering/history_cases.py",
     "dev --nodes --seed --advertise --bind": "services/dev/daily_cases.py",
     "dev --free-ports --port --exit-with-parent": "services/dev/suite.py",
-}
-
-# Flags whose effect no test asserts, and what such a test would need.
-UNCHECKED = {
-    "schemas check --normalize": "a schema that is compatible only if it is normalized",
-    "redrive --rate": "a measurement of time",
-    "fault stop-node --abrupt": "a way to tell a crash from a controlled shutdown",
-    "restore-cluster --cluster-id --generation": "a bucket with two clusters, or with an unfinished restore",
+    "restore-cluster --cluster-id --generation": "storage/restoring/suite.py",
+    "fault stop-node --abrupt": "services/dev/daily_cases.py",
+    "schemas check --normalize": "services/commands/flag_cases.py",
+    "redrive --rate": "services/commands/flag_cases.py",
 }
 
 # Command lines, and the flags that have no effect on them.

@@ -1,6 +1,7 @@
 """`ottla dev` for daily work: data that is kept, a seed directory, and an address for containers."""
 
 import json
+import re
 import signal
 import socket
 from collections.abc import Iterator
@@ -80,6 +81,15 @@ def test_kept_data(work: Path, nodes: str) -> None:
         assert json.loads(http("GET", third.addresses["registry_url"] + "/subjects")[1]) == ["s"]
     resized = ottla(work, "dev", "--free-ports", "--data-dir", str(work / "data"), "--nodes", "2")
     assert resized.returncode == 2 and f"was created with --nodes {nodes}" in resized.stderr
+
+
+def test_abrupt_stop_skips_the_controlled_shutdown(work: Path) -> None:
+    with kept(work, "--nodes", "3", "t") as cluster:
+        for node, flags in (("3", ["--abrupt"]), ("2", [])):
+            cluster.fault("stop-node", node, *flags)
+            cluster.fault("start-node", node)
+    metadata = ottla(work, "dump", "--metadata", str(work / "data" / "node-2")).stdout
+    assert set(re.findall(r"BrokerId\((\d)\), [^}]*shutting_down: Some\(true\)", metadata)) == {"2"}
 
 
 def test_kept_data_takes_no_other_directory(work: Path) -> None:

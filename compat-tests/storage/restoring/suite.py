@@ -335,6 +335,35 @@ def test_interrupted(work: Path) -> None:
         assert Clients(broker.bootstrap).read("table") == []
 
 
+def test_several_clusters_and_attempts(work: Path) -> None:
+    """--cluster-id chooses between the clusters of a bucket, and --generation between the attempts of a restore."""
+    settings, ids = {**SETTINGS, **folder_tier(work)}, {}
+    for name in ("first", "second"):
+        (work / name).mkdir()
+        with Broker(Target.from_env(), work / name, settings) as broker:
+            clients = Clients(broker.bootstrap)
+            clients.create(name, 1, 1, COMPACTED)
+            ids[name] = clients.admin.list_topics(timeout=LIMIT_S).cluster_id
+            until("a restore point", partial(has_topic, broker, ids[name], name))
+        shutil.rmtree(broker.data)
+    restore(broker, "--yes", code=1, says="Select one with --cluster-id")
+    assert not has_topic(broker, ids["first"], "second") and not has_topic(broker, ids["second"], "first")
+
+    chosen = ("--yes", f"--cluster-id={ids['first']}")
+    restore(broker, *chosen, "--generation", 9, code=1, says="no restore with this ID is in progress")
+    restore(broker, *chosen, "--brokers", "1,2")
+    shutil.rmtree(broker.data)
+    restore(broker, *chosen, "--brokers", "1", code=1, says="To start a new restore, use --generation 3")
+    restore(broker, *chosen, "--brokers", "1", "--generation", 3)
+    with broker:
+        assert Clients(broker.bootstrap).admin.list_topics(timeout=LIMIT_S).cluster_id == ids["first"]
+
+
+def has_topic(node: Any, cluster_id: str, topic: str) -> bool:
+    statement = json.loads(restore(node, "--dry-run", "--json", f"--cluster-id={cluster_id}", code=None) or "{}")
+    return any(it["name"] == topic for it in statement.get("topics", []))
+
+
 def test_receipt(work: Path) -> None:
     """`verify --receipt` finds erased records in an old backup and an old tier, unless their keys are retired."""
     keys = encrypted(work) | {"ottla.encrypt": "false"}
