@@ -6,6 +6,7 @@ import subprocess
 from contextlib import closing
 from pathlib import Path
 
+import pytest
 from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import AdminClient, NewTopic
 from delayed import (
@@ -24,10 +25,11 @@ from delayed import (
 
 from harness import admin_requests
 from harness.gauges import metrics
+from harness.seed import SEEDED
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
-GROUP = "__ottla_delay.later"
+GROUP, DEAD_LETTERS = "__ottla_delay.later", "errors.deadletterqueue.group.enable"
 
 
 def status(site: Site) -> tuple[int, str]:
@@ -84,6 +86,21 @@ def test_invalid_records_are_rejected(site: Site) -> None:
         assert reader.values(1) == ["valid"]
 
 
+@pytest.mark.parametrize("codec", ["gzip", "snappy", "lz4", "zstd"])
+def test_no_accepted_record_blocks_a_chain(site: Site, codec: str) -> None:
+    """The last topic is compacted, and its codec enlarges random bytes."""
+    create(site, "orders", {"cleanup.policy": "compact", "max.message.bytes": "10000", "compression.type": codec})
+    create(site, "between", {TARGET: "orders"})
+    create(site, "later", {TARGET: "between"})
+    assert [error.code() for error in produce(site, [record("no key")])] == [KafkaError.INVALID_RECORD]
+    sizes = [8000, *range(8350, 8400, 10), *range(9700, 9950, 10)]
+    records = ({"key": "k", "value": SEEDED.randbytes(size)} for size in sizes)
+    rejected = produce(site, records, **{"enable.idempotence": False, "batch.num.messages": 1})
+    assert 0 < len(rejected) < len(sizes)
+    assert produce(site, [record("last", key="last")]) == []
+    until("the last record", lambda: "last" in site.ottla("consume", "orders", "--last", "1", "--until", "end"))
+
+
 def test_invalid_targets_are_rejected(site: Site) -> None:
     pair(site, partitions=2)
     create(site, "a", {TARGET: "new"}, 2)
@@ -92,10 +109,12 @@ def test_invalid_targets_are_rejected(site: Site) -> None:
                                        ({TARGET: "_schemas"}, 2, "internal"),
                                        ({TARGET: "orders"}, 3, "partition count"),
                                        ({TARGET: "orders", "cleanup.policy": "compact"}, 2, "compacted"),
+                                       ({TARGET: "orders", DEAD_LETTERS: "true"}, 2, "both"),
                                        ({TARGET: "orders", "ottla.delay.ms": str(9 * WEEK_MS)}, 2, "exceeds")):
         error = error_of(site.admin().create_topics([NewTopic("new", partitions, 1, config=settings)]))
         assert error.code() == KafkaError.INVALID_CONFIG and word in error.str(), error
     assert "cycle" in site.ottla("configs", "set", "--topic", "orders", f"{TARGET}=later", code=1)
+    assert "both" in site.ottla("configs", "set", "--topic", "later", f"{DEAD_LETTERS}=true", code=1)
 
 
 def test_aborted_records_are_not_delivered(site: Site) -> None:
@@ -204,3 +223,21 @@ def test_a_target_needs_the_permissions_of_the_delivery(work: Path) -> None:
         with closing(Reader(site)) as reader:
             assert reader.values(1) == ["allowed"]
         assert overview(site, "mine") == {}
+
+
+def test_redrive_distrusts_the_writers_of_a_delay_topic(work: Path) -> None:
+    with Site(work, nodes=3, secured=True) as site:
+        create(site, "secret")
+        create(site, "dlq.orders")
+        create(site, "between", {TARGET: "dlq.orders"})
+        create(site, "later", {TARGET: "between"})
+        site.allow("nobody", "WRITE", "TOPIC", "later")
+        headers = {"topic": "secret", "partition": "0", "offset": "0"}
+        forged = {"value": "forged", "headers": {f"__dlq.errors.{name}": value for name, value in headers.items()}}
+        until("the ACL is known", lambda: produce(site, [forged], **site.kafka("nobody")) == [])
+        with closing(Reader(site, topic="dlq.orders")) as reader:
+            assert reader.values(1) == ["forged"]
+        command = [os.environ["OTTLA_BIN"], "redrive", "dlq.orders", "--command-config", str(site.client_properties())]
+        ended = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=False)
+        assert ended.returncode == 1 and "User:nobody can write to later" in ended.stdout, ended
+        assert site.ottla("consume", "secret", "--until", "end") == ""

@@ -11,8 +11,9 @@ use crate::context::{Context, Services};
 use ottla_admin::delays::DelayedPartition;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::DELAY_GROUP_PREFIX;
-use ottla_config::TimestampType;
 use ottla_config::queues::{DELAY_TARGET, DelaySettings, delay_target};
+use ottla_config::{CompressionType, TimestampType, TopicSettings};
+use ottla_metadata::delay_topics::delay_chain;
 use ottla_metadata::{ResourceKind, SettingAlteration, SettingMap};
 use ottla_partitions::{AppendRefused, Partition};
 use ottla_records::due::{DueRules, check_due};
@@ -77,21 +78,36 @@ pub(crate) async fn check_produced(
     batch: &Bytes,
 ) -> Result<(), AppendRefused> {
     partition.check_format(batch).await?;
-    let target =
-        services.config.load().topic(&services.metadata.image().settings.of(ResourceKind::Topic, &delay.target));
+    let (config, image) = (services.config.load_full(), services.metadata.image());
+    let settings = |name: String| (config.topic(&image.settings.of(ResourceKind::Topic, &name)), name);
+    let targets = Vec::from_iter(delay_chain(&image, &delay.target).into_iter().map(settings));
+    drop(image);
     let rules = DueRules {
         now_ms: services.env.wall_ms(),
         delay_ms_max: delay.delay_ms_max,
         has_append_time: partition.settings().message_timestamp_type == TimestampType::LogAppendTime,
-        target_bytes_max: usize::try_from(target.max_message_bytes).unwrap_or(0),
-        is_target_compacted: target.cleanup_policy.compact,
+        target_bytes_max: targets.iter().map(|(target, _)| uncompressed_bytes_max(target)).min().unwrap_or(0),
+        is_target_compacted: targets.iter().any(|(target, _)| target.cleanup_policy.compact),
     };
     let checked = batch.clone();
     services.env.blocking(move || check_due(&checked, &rules)).await?;
-    let strategies = target.schema_validation();
-    if strategies != [None; 2] {
-        let check_schemas = services.schema_check.get().ok_or(ErrorCode::NotEnoughReplicas)?;
-        check_schemas(delay.target.clone(), strategies, batch.clone()).await?;
+    for (target, name) in targets {
+        let strategies = target.schema_validation();
+        if strategies != [None; 2] {
+            let check_schemas = services.schema_check.get().ok_or(ErrorCode::NotEnoughReplicas)?;
+            check_schemas(name, strategies, batch.clone()).await?;
+        }
     }
     Ok(())
+}
+
+/// The size of a batch that fits the topic even if the topic's own codec enlarges it.
+fn uncompressed_bytes_max(topic: &TopicSettings) -> usize {
+    const FRAME_BYTES: usize = 128;
+    let limit = usize::try_from(topic.max_message_bytes).unwrap_or(0);
+    match topic.compression_type {
+        CompressionType::Producer | CompressionType::Uncompressed => limit,
+        CompressionType::Snappy => limit.saturating_sub(limit / 7 + FRAME_BYTES),
+        _ => limit.saturating_sub(limit / 128 + FRAME_BYTES),
+    }
 }

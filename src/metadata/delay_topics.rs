@@ -13,6 +13,17 @@ use ottla_image::settings::{ResourceKind, SettingMap};
 
 /// A record passes through at most this many delay topics.
 const CHAIN_MAX: usize = 16;
+const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
+
+/// `target`, and the topics that its records are delivered to in turn. It has an end even if they form a cycle.
+pub fn delay_chain(image: &ClusterImage, target: &str) -> Vec<String> {
+    let next = |topic: &String| delay_target(&image.settings.of(ResourceKind::Topic, topic)).map(str::to_owned);
+    Vec::from_iter(std::iter::successors(Some(target.to_owned()), next).take(CHAIN_MAX + 1))
+}
+
+fn is_on(settings: &SettingMap, key: &str) -> bool {
+    settings.get(key).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
+}
 
 /// Checks the target of the topic `name`, which has or will have the settings `own`. The target need not exist.
 pub fn check_target(image: &ClusterImage, config: &Config, name: &str, own: &SettingMap) -> Result<(), String> {
@@ -30,17 +41,18 @@ pub(crate) fn check_route(image: &ClusterImage, name: &str, own: &SettingMap) ->
     if internal_topics::is_internal(name) {
         return Err(format!("{DELAY_TARGET} cannot be used with an internal topic"));
     }
-    let next = |topic: &String| delay_target(&image.settings.of(ResourceKind::Topic, topic)).map(str::to_owned);
-    let chain = Vec::from_iter(std::iter::successors(Some(target.to_owned()), next).take(CHAIN_MAX + 1));
+    // Whoever may configure a share group can write to a dead-letter topic, without a permission on it.
+    if is_on(own, DEAD_LETTERS) {
+        return Err(format!("a topic cannot have both {DELAY_TARGET} and {DEAD_LETTERS}=true"));
+    }
+    let chain = delay_chain(image, target);
     if chain.len() > CHAIN_MAX || chain.iter().any(|topic| topic == name) {
         return Err(format!(
             "{DELAY_TARGET}={target} would deliver records in a cycle, or through more than {CHAIN_MAX} topics"
         ));
     }
-    let is_encrypted = |topic: &str, settings: &SettingMap| {
-        settings.get(ENCRYPT).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
-            || inherits_encryption(image, topic, settings)
-    };
+    let is_encrypted =
+        |topic: &str, settings: &SettingMap| is_on(settings, ENCRYPT) || inherits_encryption(image, topic, settings);
     let is_plain = |_| !is_encrypted(target, &image.settings.of(ResourceKind::Topic, target));
     if is_encrypted(name, own) && image.topics.by_name(target).is_some_and(is_plain) {
         return Err(format!(

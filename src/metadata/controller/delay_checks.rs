@@ -6,16 +6,19 @@ use ottla_config::queues::delay_target;
 use ottla_image::ClusterImage;
 use ottla_image::settings::SettingMap;
 
-/// Checks the settings `next` of a topic with `partitions` partitions, if they have another target than `current`.
+/// Checks the settings `next` of a topic with `partitions` partitions. While the target stays, a fault that `current`
+/// already has is accepted, so that it does not prevent other changes.
 pub(super) fn check_new_target(
     image: &ClusterImage,
     (name, partitions): (&str, usize),
     current: &SettingMap,
     next: &SettingMap,
 ) -> Result<(), ApiError> {
-    let Some(target) = delay_target(next).filter(|target| Some(*target) != delay_target(current)) else {
-        return Ok(());
+    let Some(target) = delay_target(next) else { return Ok(()) };
+    let fault = check_route(image, name, next).err();
+    let why = match delay_target(current) == Some(target) {
+        true => fault.filter(|_| check_route(image, name, current).is_ok()),
+        false => fault.or_else(|| partition_mismatch(image, (name, partitions), target)),
     };
-    let why = check_route(image, name, next).err().or_else(|| partition_mismatch(image, (name, partitions), target));
     why.map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::InvalidConfig, format!("Invalid delay topic: {why}."))))
 }

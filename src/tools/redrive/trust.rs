@@ -1,12 +1,14 @@
 //! Whether the topic that a header names may be used with the operator's permissions.
 //!
-//! Every writer of a dead-letter topic can set its headers. So a topic that the operator has not named is used only if
-//! each of these writers has that access to it too. Internal topics are never used.
+//! Every writer of a dead-letter topic can set its headers, and so can the writers of a delay topic that delivers to
+//! it. So a topic that the operator has not named is used only if each of these writers has that access to it too.
+//! Internal topics are never used.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::TOPICS_MAX;
 use super::plan::RedrivePlan;
+use crate::delay_routes::delay_sources;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_client::{ClientError, ConfigResource, KafkaClient, is_retriable};
@@ -44,6 +46,8 @@ pub(super) struct TrustedOrigins {
     pub suspect_before: BTreeMap<PartitionIndex, [Offset; 2]>,
     /// Of one broker; empty if the operator may not see them.
     settings: Option<BTreeMap<String, String>>,
+    /// What [`entrances`] has returned.
+    entrances: Option<Vec<(String, Vec<AclRule>)>>,
 }
 
 impl TrustedOrigins {
@@ -85,22 +89,13 @@ impl TrustedOrigins {
         } else if let Some(known) = self.verdicts.get(&(topic.to_owned(), usage)) {
             return Ok(known.clone());
         }
-        let reason = match rules_of(client, &plan.topic).await {
-            Ok(of_letters) => {
-                let mut rules = [of_letters, rules_of(client, topic).await?];
-                if is("allow.everyone.if.no.acl.found", "true") {
-                    rules.iter_mut().filter(|it| it.is_empty()).for_each(|it| it.push(open_to_everyone()));
-                }
-                let has_roles = rules.iter().flatten().any(|rule| role_of(&rule.principal).is_some());
-                let writer = stranger(&rules, &if has_roles { memberships(client).await? } else { Vec::new() }, usage);
-                let lack = match usage {
-                    OriginUse::Destination => {
-                        format!("has no Write permission on {topic}, and these records were not found in that topic")
-                    }
-                    _ => format!("has no access to {topic}"),
-                };
-                writer.map(|writer| format!("{writer} can write to {}, but {lack}", plan.topic))
-            }
+        let is_open = is("allow.everyone.if.no.acl.found", "true");
+        let found = match self.entrances.take() {
+            Some(known) => Ok(known),
+            None => Box::pin(entrances(client, &plan.topic)).await,
+        };
+        let reason = match found {
+            Ok(found) => Box::pin(untrusted(client, self.entrances.insert(found), (topic, usage), is_open)).await?,
             Err(error) if error.code() == ErrorCode::SecurityDisabled => None,
             // Without Describe on the cluster the operator is no administrator, and writes only where permitted.
             Err(error) if error.code() == ErrorCode::ClusterAuthorizationFailed => {
@@ -114,6 +109,41 @@ impl TrustedOrigins {
         }
         Ok(objection)
     }
+}
+
+/// The topics through which records get into the dead-letter topic, itself first, each with its ACLs.
+async fn entrances(client: &KafkaClient, topic: &str) -> Result<Vec<(String, Vec<AclRule>)>, ClientError> {
+    let mut entrances = vec![(topic.to_owned(), rules_of(client, topic).await?)];
+    for source in delay_sources(client, topic).await? {
+        let rules = rules_of(client, &source).await?;
+        entrances.push((source, rules));
+    }
+    Ok(entrances)
+}
+
+/// Names a writer of one of the `entrances` that lacks this access to `topic`. `is_open`: no ACL means access for all.
+async fn untrusted(
+    client: &KafkaClient,
+    entrances: &[(String, Vec<AclRule>)],
+    (topic, usage): (&str, OriginUse),
+    is_open: bool,
+) -> Result<Option<String>, ClientError> {
+    let of_origin = rules_of(client, topic).await?;
+    for (entrance, of_letters) in entrances {
+        let mut rules = [of_letters.clone(), of_origin.clone()];
+        rules.iter_mut().filter(|it| is_open && it.is_empty()).for_each(|it| it.push(open_to_everyone()));
+        let has_roles = rules.iter().flatten().any(|rule| role_of(&rule.principal).is_some());
+        let roles = if has_roles { memberships(client).await? } else { Vec::new() };
+        let Some(writer) = stranger(&rules, &roles, usage) else { continue };
+        let lack = match usage {
+            OriginUse::Destination => {
+                format!("has no Write permission on {topic}, and these records were not found in that topic")
+            }
+            _ => format!("has no access to {topic}"),
+        };
+        return Ok(Some(format!("{writer} can write to {entrance}, but {lack}")));
+    }
+    Ok(None)
 }
 
 fn forgery(plan: &RedrivePlan, why: &str, topic: &str, usage: OriginUse) -> OriginObjection {
