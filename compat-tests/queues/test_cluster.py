@@ -87,6 +87,7 @@ def test_lateness_and_rate(site: Site, is_full: bool, report: Report) -> None:
     for number in range(rate * seconds):
         time.sleep(max(0.0, (began + number * 1000 / rate - now_ms()) / 1000))
         producer.produce("later", **record(f"{number:0100}", now_ms() + chance.randrange(1000, 5000)))
+        producer.poll(0)
     assert producer.flush(LIMIT_S) == 0
     await_waiting(site, 0)
     with closing(Reader(site)) as reader:

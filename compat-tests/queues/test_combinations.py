@@ -3,6 +3,7 @@
 import os
 import socket
 import struct
+import subprocess
 from contextlib import closing
 from pathlib import Path
 
@@ -27,8 +28,43 @@ def test_a_restored_topic_delivers_only_what_was_waiting(site: Site, work: Path)
         site.ottla(*restore)
         assert TARGET not in admin_requests.own_settings(site.bootstrap, "again")
         site.ottla("configs", "set", "--topic", "again", f"{TARGET}=orders")
+        assert "would end that delivery" in site.ottla(*restore, code=1)
         assert produce(site, [record("new", 1)], "again") == []
         assert reader.values(2) == ["delivered", "new"]
+
+
+def test_a_target_is_restored_while_its_delivery_is_paused(site: Site, work: Path) -> None:
+    pair(site)
+    assert produce(site, [record("restored")], "orders") == []
+    must(os.environ["OTTLA_BIN"], "backup", "--data-dir", site.node().data, work / "backup")
+    site.ottla("topics", "delete", "orders", "--yes")
+    assert produce(site, [record("due", 0)]) == []
+    await_waiting(site, 1)
+    restore = ("restore-topic", str(work / "backup"), "--topic", "orders")
+    assert "the delay topic later would deliver records to orders" in site.ottla(*restore, code=1)
+    assert "orders" not in admin_requests.partitions(site.bootstrap)
+
+    pause = ("topics", "alter", "later", "--config", "retention.ms=-1", "--delete-config", TARGET)
+    paused = subprocess.run([os.environ["OTTLA_BIN"], *pause, "-B", site.bootstrap], capture_output=True, text=True,
+                            timeout=LIMIT_S, check=True)
+    assert "has 1 undelivered record" in paused.stderr
+    until("the warning", lambda: "retention can delete the waiting records" in site.node().log.read_text())
+    site.ottla(*restore)
+    site.ottla("configs", "set", "--topic", "later", f"{TARGET}=orders")
+    with closing(Reader(site)) as reader:
+        assert reader.values(2) == ["restored", "due"]
+    assert "progress of the delay topic later" in site.ottla("groups", "describe", "__ottla_delay.later")
+
+
+def test_an_export_warns_of_delay_topics(site: Site, work: Path) -> None:
+    pair(site)
+    site.node().stop()
+    command = [os.environ["OTTLA_BIN"], "export", str(site.node().data), "--data-dir", str(work / "kafka")]
+    command += [f"--override={setting}" for setting in (
+        "node.id=1", "process.roles=broker,controller", "controller.listener.names=CONTROLLER",
+        "listeners=PLAINTEXT://127.0.0.1:1,CONTROLLER://127.0.0.1:2", "controller.quorum.voters=1@127.0.0.1:2")]
+    exported = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=True)
+    assert "delay topic later will not be delivered" in exported.stdout + exported.stderr
 
 
 def test_a_mirror_delivers_after_the_cutover(site: Site, work: Path) -> None:
@@ -39,7 +75,7 @@ def test_a_mirror_delivers_after_the_cutover(site: Site, work: Path) -> None:
         pair(source)
         assert produce(source, [record("waits", now_ms() + WEEK_MS), record("delivered", 0)]) == []
         await_waiting(source, 1)
-        (work / "source.properties").write_text(f"bootstrap.servers={source.bootstrap}\n")
+        (work / "source.properties").write_text(f"bootstrap.servers={source.bootstrap}\ngroups.include=app.*\n")
         mirror("--create", "--mirror-config", str(work / "source.properties"))
         mirror("--start", "--topics", ".*")
         until("the copy has a target", lambda: TARGET in admin_requests.own_settings(site.bootstrap, "later"))

@@ -10,13 +10,17 @@ use serde_json::{Value, json};
 
 use super::client::{ClientArgs, run_command};
 use super::output::{print_json, print_table};
+use super::streaming::warn;
 use super::{print_error, print_line, refuse};
 use ottla_base::ids::BrokerId;
-use ottla_base::phrases::printable;
+use ottla_base::phrases::{counted, printable};
+use ottla_client::facts::delay_overview;
 use ottla_client::{
-    ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, KafkaClient, QuotaKind, QuotaOwner,
+    ClientError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, KafkaClient, QuotaKind,
+    QuotaOwner,
 };
 use ottla_config::broker_row;
+use ottla_config::queues::DELAY_TARGET;
 use ottla_tools::quantities::setting_value;
 
 const OWNER: &str = "Entity";
@@ -205,7 +209,7 @@ impl ConfigsArgs {
         if let Some(unknown) = changes.iter().find(|it| (is_broker || it.value.is_none()) && !is_known(&it.name)) {
             return Err(format!("unknown setting {} for {of}", unknown.name));
         }
-        client.alter_configs(of, changes, false).await?;
+        alter_with_warnings(client, of, changes).await?;
         self.report(&of.to_string(), changes, |key| own.iter().any(|own| own == key));
         Ok(())
     }
@@ -300,6 +304,29 @@ impl ConfigOwnerArgs {
             None => Err(format!("specify an entity with one of {flags}")),
         }
     }
+}
+
+/// Changes settings, and warns if that leaves the waiting records of a delay topic to retention.
+pub(super) async fn alter_with_warnings(
+    client: &KafkaClient,
+    of: &ConfigResource,
+    changes: &[ConfigChange],
+) -> Result<(), ClientError> {
+    let ends_delivery = |it: &ConfigChange| it.name == DELAY_TARGET && it.value.iter().all(|it| it.trim().is_empty());
+    let delivery = match of {
+        ConfigResource::Topic(name) if changes.iter().any(ends_delivery) => {
+            Box::pin(delay_overview(client, name, 0)).await.ok().flatten()
+        }
+        _ => None,
+    };
+    client.alter_configs(of, changes, false).await?;
+    if let Some(waiting) = delivery.and_then(|it| it.waiting).filter(|count| *count > 0) {
+        warn(&format!(
+            "{of} has {}. Retention can now delete such records, unless retention.ms and retention.bytes are -1",
+            counted(waiting, "undelivered record")
+        ));
+    }
+    Ok(())
 }
 
 /// All settings of a resource. A broker that is not running is an error at once, and is not waited for.

@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 use clap::{ArgGroup, Args, value_parser};
 use serde_json::{Value, json};
 
-use super::configs::{configs_of, key_and_value};
+use super::configs::{alter_with_warnings, configs_of, key_and_value};
 use super::grammar::TopicListArgs;
 use super::output::{confirm, print_json, print_table};
 use super::print_line;
@@ -150,7 +150,7 @@ impl TopicChange<'_> {
             }
             if !changes.is_empty() {
                 let resource = ConfigResource::Topic(name.clone());
-                self.client.alter_configs(&resource, &changes, false).await.map_err(|it| failure("alter", name, it))?;
+                alter_with_warnings(self.client, &resource, &changes).await.map_err(|it| failure("alter", name, it))?;
             }
             let keys = Vec::from_iter(changes.iter().map(|change| &change.name));
             self.report(&format!("Altered topic {name}."), &json!({"topic": name, "partitions": total, "keys": keys}));

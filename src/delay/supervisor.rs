@@ -85,10 +85,11 @@ impl Delays {
         loop {
             let image = images.borrow_and_update().clone();
             for name in image.settings.changed_since(&settings, ResourceKind::Topic) {
-                match delay_target(&image.settings.of(ResourceKind::Topic, &name)) {
-                    Some(_) => topics.insert(name),
-                    None => topics.remove(&name),
-                };
+                if delay_target(&image.settings.of(ResourceKind::Topic, &name)).is_some() {
+                    topics.insert(name);
+                } else if topics.remove(&name) && image.topics.by_name(&name).is_some() {
+                    self.warn_of_waiting(&name);
+                }
             }
             settings = image.settings.clone();
             if !topics.is_empty() {
@@ -103,6 +104,13 @@ impl Delays {
         }
     }
 
+    fn warn_of_waiting(&self, topic: &str) {
+        let waiting: i64 = self.report().iter().filter(|it| it.topic == topic).filter_map(|it| it.waiting).sum();
+        if waiting > 0 {
+            tracing::warn!(topic, waiting, "delayed delivery has ended, retention can delete the waiting records");
+        }
+    }
+
     fn led_partitions(&self, image: &ClusterImage, topic: &Topic) -> Vec<LedPartition> {
         let (config, own) = (self.parts.config.load(), image.settings.of(ResourceKind::Topic, &topic.name));
         let is_mirrored = MirroredTopic::of(image, topic).is_some_and(|note| note.is_closed());
@@ -110,8 +118,10 @@ impl Delays {
         let jobs = image.orders.iter().filter(|state| state.order.topic == topic.id);
         let last_job = jobs.map(|state| state.order.id).max().unwrap_or(0);
         let of_target = config.topic(&image.settings.of(ResourceKind::Topic, &delay.target));
+        let limit_bytes = usize::try_from(of_target.max_message_bytes).unwrap_or(0);
         let route = DelayRoute {
-            batch_bytes_max: usize::try_from(of_target.max_message_bytes).unwrap_or(0).min(BATCH_BYTES_MAX),
+            // The target's own codec may enlarge a batch.
+            batch_bytes_max: (limit_bytes / 2).min(BATCH_BYTES_MAX),
             budget_bytes: 0,
             step_pause: Duration::ZERO,
             obstacle: check_target(image, &config, &topic.name, &own).err(),

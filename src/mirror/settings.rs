@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use ottla_admin::mirrors::MirrorSource;
 use ottla_base::env::Env;
+use ottla_base::ids::DELAY_GROUP_PREFIX;
 use ottla_client::migration::{AclChoice, NameChoice};
 use ottla_client::{Address, BrokerAddress, Connector, KafkaClient, RetryPolicy};
 use ottla_config::{ClientSettings, Config};
@@ -53,7 +54,7 @@ pub struct MirrorSettings {
     request_timeout: Duration,
     pub client_id: String,
     pub topics: NameChoice,
-    pub groups: NameChoice,
+    groups: NameChoice,
     pub acls: AclChoice,
     /// `None` if all are excluded.
     pub users: Option<NameChoice>,
@@ -133,6 +134,11 @@ impl MirrorSettings {
             backoff: Duration::from_millis(values.number("fetch.backoff.ms", 600_000)?.unsigned_abs().into()),
             follows_unclean_elections: values.switch("mirror.unclean.leader.election.enable")?,
         })
+    }
+
+    /// The progress of a delay topic is copied with the topic. Without it, the copy would deliver every record again.
+    pub fn copies_group(&self, id: &str) -> bool {
+        id.starts_with(DELAY_GROUP_PREFIX) || self.groups.has(id)
     }
 
     /// A client of the source with connections of its own.

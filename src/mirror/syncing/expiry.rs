@@ -7,6 +7,7 @@ use super::groups::GroupCopier;
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use ottla_admin::mirrors::{MirrorNotice, RetentionForecast};
+use ottla_base::ids::DELAY_GROUP_PREFIX;
 use ottla_base::phrases::counted;
 use ottla_client::{KafkaClient, PartitionName};
 
@@ -26,7 +27,9 @@ pub async fn announce(link: &MirrorLink, local: &KafkaClient, groups: &GroupCopi
             notices.leave_out(Some(&topic.name), why);
         }
     }
-    for (group, commits) in groups.commits().filter(|_| !forecasts.is_empty()) {
+    for (group, commits) in
+        groups.commits().filter(|(id, _)| !forecasts.is_empty() && !id.starts_with(DELAY_GROUP_PREFIX))
+    {
         let mut by_topic: BTreeMap<&str, (i64, RetentionForecast)> = BTreeMap::new();
         for (name, commit) in commits {
             let Some(forecast) = forecasts.get(name) else { continue };

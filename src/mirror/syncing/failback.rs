@@ -94,7 +94,7 @@ async fn rewind_groups(
                 {
                     return Err(why.into());
                 }
-                commits => commits.ok().filter(|_| link.settings.groups.has(&group.id)).unwrap_or_default(),
+                commits => commits.ok().filter(|_| link.settings.copies_group(&group.id)).unwrap_or_default(),
             };
             let limit =
                 |name| Some((*cuts.get(name)?).min(theirs.get(name).map_or(Offset::MAX, |it| it.offset.max(0))));

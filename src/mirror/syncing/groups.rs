@@ -148,7 +148,7 @@ impl GroupCopier {
         notices: &mut Notices,
     ) -> Result<Option<String>, String> {
         let mut listings = link.source.list_groups().await?;
-        listings.retain(|listing| link.settings.groups.has(&listing.id));
+        listings.retain(|listing| link.settings.copies_group(&listing.id));
         // A list also lacks the groups whose coordinator is away: only that can tell whether one is deleted.
         let listed: BTreeSet<String> = listings.iter().map(|listing| listing.id.clone()).collect();
         listings
@@ -403,7 +403,7 @@ async fn copy_settings(link: &MirrorLink, local: &KafkaClient, notices: &mut Not
         }
         listed => listed?,
     };
-    let ids: Vec<String> = listed.into_iter().filter(|id| link.settings.groups.has(id)).collect();
+    let ids: Vec<String> = listed.into_iter().filter(|id| link.settings.copies_group(id)).collect();
     let resources: Vec<_> = ids.iter().cloned().map(ConfigResource::Group).collect();
     for (id, described) in ids.iter().zip(link.source.describe_many_configs(&resources).await?) {
         let own = described.iter().flatten().map(|it| &it.effective).filter(|it| it.source == ConfigSource::Group);

@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use super::transfer::listed;
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, TopicIdPartition};
 use ottla_base::version::OTTLA_VERSION;
+use ottla_config::queues::DELAY_TARGET;
 use ottla_metadata::{CORDONED_DIRS, ClusterImage, MetadataRecord, PartitionRegistration, ResourceKind};
 use ottla_security::acl::Acl;
 
@@ -42,6 +43,12 @@ impl Heir<'_> {
                     if !is_carried && !is_internal(*kind, name) {
                         let name = if name.is_empty() { "<default>" } else { name.as_str() };
                         left.entry(format!("{key} of {}", holder(*kind))).or_default().push(name.to_owned());
+                    }
+                    if !is_carried && key == DELAY_TARGET {
+                        notes.push(format!(
+                            "WARNING: the waiting records of the delay topic {name} will not be delivered, and \
+                             retention can delete them. To keep them, set retention.ms=-1 on the topic first"
+                        ));
                     }
                     is_carried
                 }

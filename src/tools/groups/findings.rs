@@ -5,7 +5,7 @@ use serde::Serialize;
 use super::report::GroupReport;
 use ottla_admin::group_pages::is_rebalancing;
 use ottla_admin::groups::{GroupLag, GroupOverview, LagTrend, RECENT_REBALANCES_MS, Rebalance};
-use ottla_base::ids::WallMillis;
+use ottla_base::ids::{DELAY_GROUP_PREFIX, WallMillis};
 use ottla_base::phrases::{counted, time_span};
 
 /// Retention that is further away than this is no finding.
@@ -40,6 +40,12 @@ pub struct GroupFinding {
 impl GroupReport {
     /// At least one finding, the gravest first. A group with a fault is not also said to be well.
     pub fn findings(&self, now_ms: WallMillis) -> Vec<GroupFinding> {
+        if let Some(topic) = self.overview.group.strip_prefix(DELAY_GROUP_PREFIX) {
+            let sentence = format!("This group stores the progress of the delay topic {topic}");
+            let advice = "Its lag is not the number of waiting records; `ottla topics describe` shows that number. If \
+                          you delete the group, the topic's records are delivered again.";
+            return vec![finding(GroupHealth::Neutral, &sentence, advice)];
+        }
         let faults = [retention(&self.overview.lag), self.discarded(now_ms), self.fault(now_ms), self.waiting()];
         let mut findings = Vec::from_iter(faults.into_iter().flatten());
         let progress = self.progress();

@@ -9,6 +9,7 @@
 //! its records were found to be those of the backup.
 
 mod batches;
+mod delay_checks;
 mod live_topic;
 mod policy_checks;
 
@@ -137,6 +138,7 @@ impl<'a> TopicRestore<'a> {
         if id == backup.id {
             return Err(format!("the original topic {name} still exists. Choose another name with --as"));
         }
+        Box::pin(delay_checks::check_no_delivery_from(&self.live.client, name)).await?;
         if partitions != wanted {
             return Err(format!(
                 "{name} already exists with {partitions} partitions, but the backup has {wanted}. {ADVICE}"
@@ -150,10 +152,11 @@ impl<'a> TopicRestore<'a> {
         Ok(())
     }
 
-    /// Fails if a topic policy would let the restore create the topic, but not fill it.
+    /// Fails if the restore could create the topic, but not fill it.
     async fn check_new_topic(&self) -> Result<(), String> {
         let (backup, client) = (self.backup, &self.live.client);
         if backup.logs.iter().any(|copy| copy.offsets.end > 0) {
+            delay_checks::check_no_delivery_to(client, self.live.name).await?;
             let plan = self.live.plan((backup.logs.len(), backup.replication_factor), &self.filling_settings()).await?;
             policy_checks::check_filling(client, &plan).await?;
         }
@@ -166,6 +169,7 @@ impl<'a> TopicRestore<'a> {
     /// Disables retention and compaction, unless a topic policy would reject a later step.
     async fn begin_filling(&self, sets_start: bool) -> Result<(), String> {
         let LiveTopic { client, name } = &self.live;
+        delay_checks::check_no_delivery_to(client, name).await?;
         policy_checks::check_settings(client, name, &self.backup.settings, &WHILE_FILLED.map(|(key, _)| key)).await?;
         if sets_start {
             policy_checks::check_unprotected(client, name).await?;
