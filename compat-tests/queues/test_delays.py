@@ -95,7 +95,7 @@ def test_no_accepted_record_blocks_a_chain(site: Site, codec: str) -> None:
     assert [error.code() for error in produce(site, [record("no key")])] == [KafkaError.INVALID_RECORD]
     sizes = [8000, *range(8350, 8400, 10), *range(9700, 9950, 10)]
     records = ({"key": "k", "value": SEEDED.randbytes(size)} for size in sizes)
-    rejected = produce(site, records, **{"enable.idempotence": False, "batch.num.messages": 1})
+    rejected = produce(site, records, "later", **{"enable.idempotence": False, "batch.num.messages": 1})
     assert 0 < len(rejected) < len(sizes)
     assert produce(site, [record("last", key="last")]) == []
     until("the last record", lambda: "last" in site.ottla("consume", "orders", "--last", "1", "--until", "end"))
