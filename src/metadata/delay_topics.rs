@@ -3,7 +3,7 @@
 //! The controller applies them when a target is set. The leaders apply them again before they deliver, because the
 //! target may be created or changed later.
 
-use crate::gate::capabilities::inherits_encryption;
+use crate::gate::capabilities::{flag, inherits_encryption};
 use crate::gate::features::ENCRYPT;
 use ottla_base::ids::internal_topics;
 use ottla_config::Config;
@@ -19,10 +19,6 @@ const DEAD_LETTERS: &str = "errors.deadletterqueue.group.enable";
 pub fn delay_chain(image: &ClusterImage, target: &str) -> Vec<String> {
     let next = |topic: &String| delay_target(&image.settings.of(ResourceKind::Topic, topic)).map(str::to_owned);
     Vec::from_iter(std::iter::successors(Some(target.to_owned()), next).take(CHAIN_MAX + 1))
-}
-
-fn is_on(settings: &SettingMap, key: &str) -> bool {
-    settings.get(key).is_some_and(|it| it.trim().eq_ignore_ascii_case("true"))
 }
 
 /// Checks the target of the topic `name`, which has or will have the settings `own`. The target need not exist.
@@ -41,8 +37,8 @@ pub(crate) fn check_route(image: &ClusterImage, name: &str, own: &SettingMap) ->
     if internal_topics::is_internal(name) {
         return Err(format!("{DELAY_TARGET} cannot be used with an internal topic"));
     }
-    // Whoever may configure a share group can write to a dead-letter topic, without a permission on it.
-    if is_on(own, DEAD_LETTERS) {
+    // A user with AlterConfigs on a share group can write to a dead-letter topic without the Write permission.
+    if flag(own, DEAD_LETTERS) == Some(true) {
         return Err(format!("a topic cannot have both {DELAY_TARGET} and {DEAD_LETTERS}=true"));
     }
     let chain = delay_chain(image, target);
@@ -51,8 +47,9 @@ pub(crate) fn check_route(image: &ClusterImage, name: &str, own: &SettingMap) ->
             "{DELAY_TARGET}={target} would deliver records in a cycle, or through more than {CHAIN_MAX} topics"
         ));
     }
-    let is_encrypted =
-        |topic: &str, settings: &SettingMap| is_on(settings, ENCRYPT) || inherits_encryption(image, topic, settings);
+    let is_encrypted = |topic: &str, settings: &SettingMap| {
+        flag(settings, ENCRYPT) == Some(true) || inherits_encryption(image, topic, settings)
+    };
     let is_plain = |_| !is_encrypted(target, &image.settings.of(ResourceKind::Topic, target));
     if is_encrypted(name, own) && image.topics.by_name(target).is_some_and(is_plain) {
         return Err(format!(

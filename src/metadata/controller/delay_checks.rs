@@ -8,7 +8,7 @@ use ottla_image::settings::SettingMap;
 
 /// Checks the settings `next` of a topic with `partitions` partitions. While the target stays, a fault that `current`
 /// already has is accepted, so that it does not prevent other changes.
-pub(super) fn check_new_target(
+pub(super) fn check_delay_settings(
     image: &ClusterImage,
     (name, partitions): (&str, usize),
     current: &SettingMap,

@@ -4,7 +4,7 @@
 //! does not know the table of settings.
 
 use crate::controller::balancing::requests::on_settings;
-use crate::controller::delay_checks::check_new_target;
+use crate::controller::delay_checks::check_delay_settings;
 use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::MIN_ISR;
@@ -106,7 +106,7 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
         keep_encryption(round, request, &current, &mut next);
         tiered_settings::check_turning_off(image, name, &current, &next)?;
         if let Some(topic) = image.topics.by_name(name) {
-            check_new_target(image, (name, topic.partitions.len()), &current, &next)?;
+            check_delay_settings(image, (name, topic.partitions.len()), &current, &next)?;
         }
     } else {
         round.rules().check(*kind, name, &next)?;

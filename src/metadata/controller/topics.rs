@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use crate::controller::delay_checks::check_new_target;
+use crate::controller::delay_checks::check_delay_settings;
 use crate::controller::mirrored::on_deletion;
 use crate::controller::partitions::{MutationQuota, bad_assignment, check_assignment, check_count, new_partition};
 use crate::controller::placement;
@@ -143,7 +143,7 @@ pub fn create(
         records.push(new_partition(image, id, index as PartitionIndex, replicas, assigned)?);
     }
     let (partitions, replication_factor) = (created.partitions as usize, created.replication_factor as usize);
-    check_new_target(image, (&topic.name, partitions), &Default::default(), &configs)?;
+    check_delay_settings(image, (&topic.name, partitions), &Default::default(), &configs)?;
     let outline = TopicOutline { partitions, replication_factor, settings: configs };
     policy_checks::check_creation(round, &topic.name, outline)?;
     Ok((records, created))
