@@ -103,7 +103,7 @@ def arguments():
     parser.add_argument("--rounds", help="kill, cluster, conversion: kills; chaos: how often each scenario")
     parser.add_argument("--size", help="kill, retention, conversion: bytes stored, such as 500M or 5G")
     parser.add_argument("--partitions", help="many-partitions: how many")
-    parser.add_argument("--minutes", help="long-life, endurance: how long it runs; chaos: how long all at once")
+    parser.add_argument("--minutes", help="long-life, endurance, soak: how long it runs; chaos: how long all at once")
     parser.add_argument("--frames", help="hostile: how many mutated frames")
     parser.add_argument("--keep", action="store_true", help="keep logs and data even when all passed")
     parser.add_argument("--list", action="store_true", help="list the selected suites")

@@ -314,6 +314,13 @@ def endurance(options: Namespace) -> list[Program]:
     return [Program("endurance", command, limit_s=int(float(minutes) * 60) + 900)]
 
 
+def soak(options: Namespace) -> list[Program]:
+    python = toolchain.python_with("runner", HERE / "runner" / "requirements.txt")
+    minutes = options.minutes or ("120" if options.full or "soak" in options.suites else "5")
+    command = [python, folder_of("endurance") / "soak.py", "--minutes", minutes]
+    return [Program("soak", command, limit_s=int(float(minutes) * 60) + 1800)]
+
+
 def conversion(options: Namespace) -> list[Program]:
     python = toolchain.python_with("confluent", HERE / "python-confluent" / "requirements.txt")
     kills = options.rounds or ("50" if options.full else "20")

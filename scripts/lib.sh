@@ -124,6 +124,7 @@ need_suite_tools() {
       prometheus) need_prometheus || say "Prometheus could not be fetched" ;;
       # node-rdkafka compiles its librdkafka with the codecs whose headers it finds.
       compression-headers) [[ -e /usr/include/zlib.h && -e /usr/include/zstd.h ]] || missing+=(zlib1g-dev libzstd-dev) ;;
+      xfsprogs) have mkfs.xfs || missing+=(xfsprogs) ;;
       *) have "$tool" || missing+=("$tool") ;;
     esac
   done

@@ -33,13 +33,28 @@ class Volume:
         else:
             with open(self.image, "wb") as image:
                 image.truncate(self.size)
-            run(["mkfs.ext4", "-q", "-m", "0", self.image])
+            run(["mkfs.xfs", "-q", self.image] if self.kind == "xfs" else ["mkfs.ext4", "-q", "-j", "-m0", self.image])
             command = ["mount", "-o", "loop", self.image, self.path]
         run(command)
+        if self.kind == "overlay":
+            try:
+                self._cover()
+            except Unavailable:
+                subprocess.run(["umount", self.path], check=False)
+                raise
         return self
 
+    def _cover(self):
+        """Mounts an overlay over the file system, which keeps its layers, as a container engine does."""
+        layers = {"lowerdir": self.path / "lower", "upperdir": self.path / "upper", "workdir": self.path / "work"}
+        for layer in layers.values():
+            layer.mkdir()
+        options = ",".join(f"{name}={layer}" for name, layer in layers.items())
+        run(["mount", "-t", "overlay", "-o", options, "overlay", self.path])
+
     def __exit__(self, *_):
-        subprocess.run(["umount", self.path], check=False)
+        for _ in range(2 if self.kind == "overlay" else 1):
+            subprocess.run(["umount", self.path], check=False)
 
     def cut_power(self):
         """Whatever is not on the disk at this moment will never be, and whoever uses it hears EIO. Not for tmpfs."""

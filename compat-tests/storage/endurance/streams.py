@@ -12,6 +12,7 @@ from collections.abc import Callable
 from typing import Any
 
 from confluent_kafka import OFFSET_BEGINNING, Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka.admin import AdminClient, NewTopic
 
 from harness import load
 from harness.seed import SEEDED
@@ -22,6 +23,8 @@ CLIENT = {"reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200, "retry.ba
 PASSING = (KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN)
 # The most that a record takes in a log besides its value, if it has a batch of its own.
 OVERHEAD_BYTES = 100
+# The settings with which a client reaches a cluster.
+Access = dict[str, Any]
 
 
 class Worker:
@@ -62,10 +65,11 @@ class Stream(Worker):
     partitions = 4
     producer_settings: dict[str, Any] = {}
 
-    def __init__(self, bootstrap: str, topic: str, length: int, per_s: int) -> None:
+    def __init__(self, access: Access, topic: str, length: int, per_s: int) -> None:
         super().__init__()
-        self.bootstrap, self.topic, self.length, self.per_s = bootstrap, topic, length, per_s
-        self.producer = Producer({"bootstrap.servers": bootstrap, "enable.idempotence": True, "linger.ms": 0,
+        self.access, self.topic, self.length, self.per_s = access, topic, length, per_s
+        self.written_at, self.written_topic = access, topic
+        self.producer = Producer({**access, "enable.idempotence": True, "linger.ms": 0,
                                   "message.timeout.ms": 0, "on_delivery": self.delivered, **CLIENT,
                                   **self.producer_settings})
         # When each record was sent, and how many of them a consumer must be able to reach.
@@ -91,9 +95,14 @@ class Stream(Worker):
 
     def start(self) -> None:
         """Creates the topic, and begins to write."""
-        rules = {"retention.ms": "-1", "segment.bytes": str(4 << 20), "segment.ms": "5000", **self.rules()}
-        load.create_topic(self.bootstrap, self.topic, self.partitions, rules)
+        self.create(self.topic, self.rules())
         self.thread.start()
+
+    def create(self, topic: str, rules: dict[str, str]) -> None:
+        """With the cluster's default replication factor."""
+        rules = {"retention.ms": "-1", "segment.bytes": str(4 << 20), "segment.ms": "5000", **rules}
+        admin = AdminClient({**self.written_at, **CLIENT})
+        admin.create_topics([NewTopic(topic, self.partitions, config=rules)])[topic].result(load.TIMEOUT_S)
 
     def step(self) -> None:
         # What was missed while the broker was down is not made up for.
@@ -108,7 +117,8 @@ class Stream(Worker):
         """Queues the next record of a partition."""
         number = len(self.sent_at[partition])
         self.sent_at[partition].append(time.time())
-        self.producer.produce(self.topic, load.value(partition, number, self.length), self.key(number), partition)
+        value = load.value(partition, number, self.length)
+        self.producer.produce(self.written_topic, value, self.key(number), partition)
 
     def flush(self) -> None:
         """Waits for the acknowledgement of everything that is queued."""
@@ -125,8 +135,8 @@ class Stream(Worker):
 class Probe(Stream):
     """Keeps everything too, and notes how long each record waits for its acknowledgement."""
 
-    def __init__(self, bootstrap: str, topic: str, length: int, per_s: int) -> None:
-        super().__init__(bootstrap, topic, length, per_s)
+    def __init__(self, access: Access, topic: str, length: int, per_s: int) -> None:
+        super().__init__(access, topic, length, per_s)
         self.latencies_ms: list[float] = []
 
     def delivered(self, error: KafkaError | None, message: Any) -> None:
@@ -137,8 +147,8 @@ class Probe(Stream):
 class Expiring(Stream):
     """Keeps its records for `life_s`."""
 
-    def __init__(self, bootstrap: str, topic: str, length: int, per_s: int, life_s: float) -> None:
-        super().__init__(bootstrap, topic, length, per_s)
+    def __init__(self, access: Access, topic: str, length: int, per_s: int, life_s: float) -> None:
+        super().__init__(access, topic, length, per_s)
         self.life_s = life_s
 
     def rules(self) -> dict[str, str]:
@@ -152,6 +162,34 @@ class Scattered(Expiring):
     """So many partitions that every record is a batch of its own."""
 
     partitions = 50
+
+
+class Tiered(Expiring):
+    """Its records spend most of their life only in tiered storage."""
+
+    def rules(self) -> dict[str, str]:
+        return {**super().rules(), "remote.storage.enable": "true", "local.retention.ms": str(int(self.life_s * 50))}
+
+
+class Delayed(Expiring):
+    """Its records pass through a delay topic. Transaction markers shift their offsets."""
+
+    def start(self) -> None:
+        self.written_topic = f"{self.topic}.later"
+        self.create(self.written_topic, {**self.rules(), "ottla.delay.target": self.topic, "ottla.delay.ms": "2000",
+                                         "message.timestamp.type": "LogAppendTime"})
+        super().start()
+
+    def is_visible(self, message: Any, number: int) -> bool:
+        return bool(message.timestamp()[1] >= int(self.sent_at[message.partition()][number] * 1000) + 2000)
+
+
+class Mirrored(Expiring):
+    """It is written to the cluster `source`, and read from the copy that a mirror makes."""
+
+    def __init__(self, access: Access, topic: str, life_s: float, source: Access) -> None:
+        super().__init__(source, topic, 1000, 20, life_s)
+        self.access = access
 
 
 class Bounded(Expiring):
@@ -170,8 +208,8 @@ class Bounded(Expiring):
 class Truncated(Expiring):
     """Keeps its records until `cut` deletes them."""
 
-    def __init__(self, bootstrap: str, topic: str, length: int, per_s: int, life_s: float) -> None:
-        super().__init__(bootstrap, topic, length, per_s, life_s)
+    def __init__(self, access: Access, topic: str, length: int, per_s: int, life_s: float) -> None:
+        super().__init__(access, topic, length, per_s, life_s)
         self.starts = [0] * self.partitions
 
     def rules(self) -> dict[str, str]:
@@ -209,8 +247,8 @@ class Transactional(Expiring):
     RECORDS = 5
     producer_settings = {"transactional.id": "endurance", "message.timeout.ms": 60_000}
 
-    def __init__(self, bootstrap: str, topic: str, length: int, per_s: int, life_s: float) -> None:
-        super().__init__(bootstrap, topic, length, per_s, life_s)
+    def __init__(self, access: Access, topic: str, length: int, per_s: int, life_s: float) -> None:
+        super().__init__(access, topic, length, per_s, life_s)
         # Of each transaction that has ended; the producer learns of a commit after the consumers may.
         self.committed: list[bool] = []
         self.ended = threading.Condition()
@@ -270,7 +308,7 @@ class Reader(Worker):
         super().__init__()
         self.stream, self.lag_s, self.count = stream, lag_s, 0
         self.next = [0] * stream.partitions
-        self.consumer = Consumer({"bootstrap.servers": stream.bootstrap, "group.id": "readers", "check.crcs": True,
+        self.consumer = Consumer({**stream.access, "group.id": "readers", "check.crcs": True,
                                   "enable.auto.commit": False, "auto.offset.reset": "earliest",
                                   "isolation.level": "read_committed", "queued.max.messages.kbytes": 1024,
                                   "fetch.queue.backoff.ms": 100 if lag_s else 5, **CLIENT})

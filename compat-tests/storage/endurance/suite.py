@@ -13,6 +13,7 @@ import sys
 import time
 
 from erasure import Erasure
+from flatness import LOWER_QUARTILE, MEDIAN, Allowance, check_flat
 from harness import load
 from harness.broker import Broker, Target, exit_on_sigterm
 from harness.gauges import open_files
@@ -25,10 +26,8 @@ FULL_LENGTH_S = 900
 LIFE_S, SEAL_DELAY_S, RECLAIM_DELAY_S, KILL_S, SAMPLE_S = 150, 30, 60, 180, 10
 # Beyond the broker's delays, until a removed value is gone: the work itself, and the bytes that a seal waits for.
 ERASURE_SLACK_S = 15
-# The last third may lie above the middle one by a factor and an amount. Other programs on the machine only ever add to
-# a latency, so its lower quartile is compared, and the median of the others.
-FLAT = {"disk": ("MB", 1, 1.1, 70), "memory": ("MB", 1, 1.15, 16), "files": ("files", 1, 1.15, 8),
-        "latency": ("ms", 0, 1.5, 0.5)}
+FLAT = {"disk": Allowance("MB", MEDIAN, 1.1, 70), "memory": Allowance("MB", MEDIAN, 1.15, 16),
+        "files": Allowance("files", MEDIAN, 1.15, 8), "latency": Allowance("ms", LOWER_QUARTILE, 1.5, 0.5)}
 
 
 def main() -> int:
@@ -51,7 +50,7 @@ def main() -> int:
             run.check_erased()
         for name in FLAT:
             with report.check(f"flat-{name}"):
-                check_flat(name, run.samples[name], report)
+                check_flat(name, run.samples[name], FLAT[name], report)
         with report.check("verify"):
             assert broker.stop() == 0 and not broker.panics, f"{broker.panics} panics, or no clean stop"
             done = subprocess.run([broker.target.program, "verify", broker.data], capture_output=True, text=True)
@@ -64,8 +63,8 @@ class Run:
 
     def __init__(self, broker: Broker, scale: float, report: Report) -> None:
         self.broker, self.scale, self.report = broker, scale, report
-        at, life_s = broker.bootstrap, LIFE_S * scale
-        self.admin = load.admin(at)
+        at, life_s = {"bootstrap.servers": broker.bootstrap}, LIFE_S * scale
+        self.admin = load.admin(broker.bootstrap)
         self.probe, self.truncated = Probe(at, "kept", 200, 10), Truncated(at, "truncated", 8000, 40, life_s)
         self.streams: list[Stream] = [
             self.probe, self.truncated, Expiring(at, "by-time", 16000, 80, life_s),
@@ -145,15 +144,6 @@ class Run:
             self.samples[name].append(value)
         if len(self.samples["disk"]) % 6 == 0:
             log(f"{passed_s:.0f} s: " + ", ".join(f"{name} {value:.1f} {FLAT[name][0]}" for name, value in now.items()))
-
-
-def check_flat(name: str, samples: list[float], report: Report) -> None:
-    """Compares the last third with the middle one; in the first the topics fill up."""
-    (unit, quartile, factor, slack), third = FLAT[name], len(samples) // 3
-    middle, last = (statistics.quantiles(some)[quartile] for some in (samples[third:-third], samples[-third:]))
-    bar = middle * factor + slack
-    report.figure(name, f"{middle:.1f}", f"{unit} in the middle third, {last:.1f} in the last, the bar is {bar:.1f}")
-    assert last <= bar, f"it grew from {middle:.1f} to {last:.1f} {unit}"
 
 
 if __name__ == "__main__":

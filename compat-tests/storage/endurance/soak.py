@@ -1,0 +1,183 @@
+"""Three nodes with TLS, logins, ACLs and every feature on, for a given time. Timers are short, so all work repeats.
+
+Nodes 2 and 3 are killed or stopped in turn. Node 1 runs throughout, and its resources must stay flat. Consumers judge
+every record (`streams`), and `chores` repeats what operators and applications do.
+"""
+
+import argparse
+import json
+import os
+import statistics
+import sys
+import time
+from collections import Counter
+from pathlib import Path
+
+from chores import Chores, ShareWorker, ottla
+from flatness import LOWER_QUARTILE, MEDIAN, Allowance, check_flat
+from streams import (
+    Bounded,
+    Compacted,
+    Delayed,
+    Expiring,
+    Mirrored,
+    Probe,
+    Reader,
+    Scattered,
+    Stream,
+    Tiered,
+    Transactional,
+    Worker,
+    audit,
+)
+
+from harness.broker import exit_on_sigterm
+from harness.gauges import metrics
+from harness.report import Report, log
+from harness.web import Site
+
+# How long records are kept, and the pauses between restarts and samples. A shorter run shortens them alike.
+FULL_LENGTH_S, LIFE_S, RESTART_S, SAMPLE_S = 1800, 180, 300, 30
+FLAT = {"memory": Allowance("MB", MEDIAN, 1.1, 8), "descriptors": Allowance("descriptors", MEDIAN, 1.1, 8),
+        "metadata": Allowance("MB", MEDIAN, 1.1, 2), "disk": Allowance("MB", MEDIAN, 1.1, 70),
+        "tier-objects": Allowance("objects", MEDIAN, 1.2, 50), "p99": Allowance("ms", LOWER_QUARTILE, 1.5, 2)}
+# In a run of full length, each kind of background work must be seen this often.
+REPEATS_MIN = 10
+
+
+def main() -> int:
+    parser = argparse.ArgumentParser(description=__doc__)
+    parser.add_argument("--minutes", type=float, default=120, help="length of the run, at least 3")
+    length_s = 60 * max(3, parser.parse_args().minutes)
+    scale, work, report = min(1, length_s / FULL_LENGTH_S), Path(os.environ["OTTLA_WORK"]), Report()
+    exit_on_sigterm()
+    with Site(work / "source", settings={"log.retention.check.interval.ms": "2000"}) as source, \
+            Site(work, 3, settings(work, scale), tls=True) as site:
+        soak = Soak(site, source, scale)
+        with report.check("nothing-lost"):
+            soak.live(length_s)
+            report.figure("stored-at-the-end", soak.end(), "records")
+            report.figure("read", sum(reader.count for reader in soak.readers), "records")
+            report.figure("restarts", sum(node.starts - 1 for node in site.nodes), "times")
+        if report.failed:
+            return report.exit_code()
+        with report.check("work-repeated"):
+            for name, count in soak.repeats().items():
+                report.figure(name, count, "times")
+            assert min(soak.repeats().values()) >= max(1, REPEATS_MIN * scale), soak.repeats()
+        for name, allowance in FLAT.items():
+            with report.check(f"flat-{name}"):
+                check_flat(name, soak.samples[name], allowance, report)
+        with report.check("verify"):
+            assert [node.stop() for node in site.nodes] == [0, 0, 0], "a node did not stop cleanly"
+            for node in site.nodes:
+                ottla("verify", str(node.data), "--override", f"ottla.encryption.root.key=file:{work}/root.key")
+    return report.exit_code()
+
+
+def settings(work: Path, scale: float) -> dict[str, str]:
+    """Creates the root key and the bucket."""
+    (work / "bucket").mkdir()
+    (work / "root.key").touch(0o600)
+    (work / "root.key").write_text(ottla("encryption", "new-root-key"))
+    timers_s = {"ottla.seal.delay.ms": 30, "ottla.reclaim.delay.max.ms": 60, "ottla.scrub.interval.ms": 30,
+                "ottla.tier.delete.delay.ms": 30, "ottla.tier.restore.point.interval.ms": 30, "log.roll.ms": 60,
+                "ottla.tier.restore.point.retention.ms": 120, "metadata.log.max.snapshot.interval.ms": 60,
+                "remote.log.manager.task.interval.ms": 10, "log.cleaner.delete.retention.ms": 60}
+    return {**{name: str(int(seconds * scale * 1000)) for name, seconds in timers_s.items()},
+            "ottla.encryption.root.key": f"file:{work}/root.key", "ottla.encrypt": "true",
+            "ottla.tier.url": f"file://{work}/bucket", "ottla.balance.enable": "true",
+            "default.replication.factor": "3", "min.insync.replicas": "2", "auto.create.topics.enable": "false",
+            "log.retention.check.interval.ms": "2000", "log.cleaner.backoff.ms": "2000",
+            "log.initial.task.delay.ms": "1000", "offsets.retention.minutes": "1",
+            "offsets.retention.check.interval.ms": "10000", "offsets.topic.segment.bytes": "1048576",
+            "transaction.state.log.segment.bytes": "1048576", "share.coordinator.state.topic.segment.bytes": "1048576",
+            "offsets.topic.num.partitions": "3", "transaction.state.log.num.partitions": "3",
+            "share.coordinator.state.topic.num.partitions": "3", "group.initial.rebalance.delay.ms": "0"}
+
+
+class Soak:
+    """The clients, the restarts and the samples."""
+
+    def __init__(self, site: Site, source: Site, scale: float) -> None:
+        self.site, self.scale, at, life_s = site, scale, site.kafka(), LIFE_S * scale
+        self.probe = Probe(at, "kept", 100, 20)
+        self.streams: list[Stream] = [
+            self.probe, Expiring(at, "by-time", 8000, 30, life_s), Bounded(at, "by-size", 8000, 20, life_s),
+            Scattered(at, "small", 120, 30, life_s), Transactional(at, "transactions", 1000, 20, life_s),
+            Tiered(at, "tiered", 4000, 20, 3 * life_s), Delayed(at, "delayed", 200, 20, life_s),
+            Compacted(at, "compacted", 500, 80), Mirrored(at, "mirrored", life_s, source.kafka())]
+        for stream in self.streams:
+            stream.start()
+        self.chores = Chores(site, source, SAMPLE_S * scale)
+        self.readers = [Reader(stream, life_s / 2) for stream in self.streams]
+        self.share_worker = ShareWorker(site, "small")
+        self.workers: list[Worker] = [self.chores, self.share_worker, *self.readers]
+        for worker in self.workers:
+            worker.thread.start()
+        self.workers += self.streams
+        self.samples: dict[str, list[float]] = {name: [] for name in FLAT}
+        self.seen: Counter[str] = Counter(retention=0, merging=0)
+        self.log_start, self.objects = 0, 0.0
+
+    def live(self, length_s: float) -> None:
+        """Lets everything go on for so long."""
+        began, restart_s, restarts = time.monotonic(), RESTART_S * self.scale, 0
+        while (passed_s := time.monotonic() - began) < length_s:
+            time.sleep(SAMPLE_S * self.scale)
+            for worker in self.workers:
+                worker.check()
+            assert all(node.alive() for node in self.site.nodes), "a node has ended by itself"
+            self._sample(passed_s)
+            if passed_s >= restart_s:
+                with self.chores.lock:
+                    node = self.site.node(2 + restarts % 2)
+                    (node.stop if restarts % 3 == 2 else node.kill)()
+                    node.start()
+                    self.chores.await_healthy()
+                restart_s, restarts = time.monotonic() - began + RESTART_S * self.scale, restarts + 1
+
+    def end(self) -> int:
+        """Stops the clients, and reads everything again. Returns the number of records."""
+        for worker in self.workers:
+            worker.stop()
+        for reader in self.readers:
+            reader.catch_up()
+            reader.consumer.close()
+        self.share_worker.close()
+        self.chores.await_healthy()
+        return audit(self.streams)
+
+    def repeats(self) -> dict[str, int]:
+        """How often each kind of work was seen at least."""
+        scrubs = int(metrics(self.site.node(1))["ottla_scrub_passes_total"])
+        return {**self.seen, "scrubbing": scrubs, "key-rotation": self.chores.rounds}
+
+    def _sample(self, passed_s: float) -> None:
+        node, (latencies_ms, self.probe.latencies_ms) = self.site.node(1), (self.probe.latencies_ms, [])
+        objects = sum(metrics(it).get("ottla_tier_objects", 0) for it in self.site.nodes)
+        now = {"memory": node.memory_bytes() / 1e6, "descriptors": len(os.listdir(f"/proc/{node.pid}/fd")),
+               "metadata": bytes_in(node.data / "metadata") / 1e6, "disk": node.disk_bytes() / 1e6,
+               "tier-objects": objects}
+        if len(latencies_ms) > 1:
+            now["p99"] = statistics.quantiles(latencies_ms, n=100, method="inclusive")[-1]
+        for name, value in now.items():
+            self.samples[name].append(value)
+        log_start = json.loads(self.site.ottla("topics", "describe", "by-time", "--json"))["partitions"][0]["start"]
+        self.seen.update(retention=int(log_start > self.log_start), merging=int(objects < self.objects))
+        self.log_start, self.objects = log_start, objects
+        log(f"{passed_s:.0f} s: " + ", ".join(f"{name} {value:.1f}" for name, value in now.items()))
+
+
+def bytes_in(folder: Path) -> int:
+    total = 0
+    for file in folder.rglob("*"):
+        try:
+            total += file.stat().st_size
+        except FileNotFoundError:
+            continue  # deleted since the listing
+    return total
+
+
+if __name__ == "__main__":
+    sys.exit(main())
