@@ -12,12 +12,14 @@ use ottla::wire::bridge;
 use super::Lab;
 use crate::asks::{Topic, code, group_id, text};
 use crate::batch::Batch;
+use crate::broker::Broker;
 
 const INVALID_RECORD_STATE: i16 = 121;
 const SHARE_SESSION_NOT_FOUND: i16 = 122;
 const INVALID_SHARE_SESSION_EPOCH: i16 = 123;
 const FENCED_STATE_EPOCH: i16 = 124;
 const FENCED_LEADER_EPOCH: i16 = 74;
+const SHARE_SESSION_LIMIT_REACHED: i16 = 133;
 const SHARE: i8 = 2;
 
 /// A group with a topic of its own, which begins at `start` of partition 0.
@@ -93,6 +95,30 @@ pub fn share_fetch(lab: &mut Lab, version: i16) {
     let unknown = lab.client.call(version, &fetch(&group, &Topic::unknown(), 1, None));
     let codes: Vec<i16> = unknown.responses.iter().map(|topic| topic.partitions[0].error_code).collect();
     assert_eq!(codes, [code::UNKNOWN_TOPIC_ID]);
+}
+
+#[test]
+fn a_rejected_share_fetch_waits_only_until_a_session_ends() {
+    let broker = Broker::with(&[
+        ("group.share.max.share.sessions", "1"),
+        ("group.share.max.size", "1"),
+        ("ottla.metrics.listener", "127.0.0.1:0"),
+    ]);
+    let (mut first, mut second) = (broker.client(), broker.client());
+    let open = fetch("group", &Topic::unknown(), 0, None).with_max_wait_ms(0);
+    assert_eq!(first.call(1, &open).error_code, code::NONE);
+    let open = open.with_member_id(Some(text("second")));
+    assert_eq!(second.call(1, &open).error_code, SHARE_SESSION_LIMIT_REACHED);
+    let rejected = || {
+        let page = crate::metrics::get(broker.metrics_address(), "/metrics");
+        page.lines().find(|line| line.contains("SHARE_SESSION_LIMIT_REACHED")).expect("a counter").to_owned()
+    };
+    let before = rejected();
+    second.send(1, &open.clone().with_max_wait_ms(i32::MAX));
+    while rejected() == before {}
+    drop(first);
+    assert_eq!(second.receive::<ShareFetchRequest>().error_code, SHARE_SESSION_LIMIT_REACHED);
+    assert_eq!(second.call(1, &open).error_code, code::NONE);
 }
 
 /// ShareAcknowledge 79: in the session that ShareFetch began.

@@ -16,6 +16,7 @@ use ottla_base::ids::TopicIdPartition;
 use ottla_broker::deadlines::millis;
 use ottla_broker::share::{
     EPOCH_FINAL, EPOCH_INITIAL, ShareFetch, ShareMemberId, ShareSessionRequest, ShareTarget, SharedReads,
+    await_free_session,
 };
 use ottla_wire::bridge;
 use ottla_wire::reply::Body;
@@ -32,11 +33,15 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
         Ok(asked) => asked,
         Err(refused) => {
             ctx.count_error(refused.code);
-            // A member that is refused a session would try again at once, so its answer is delayed.
-            let is_full = refused.code == ErrorCode::ShareSessionLimitReached;
-            let (env, wait) = (ctx.services.env.clone(), millis(if is_full { request.max_wait_ms } else { 0 }));
+            // A member that is refused a session would try again at once, so its response waits for a free one.
+            let (ctx, wait) = (ctx.clone(), millis(request.max_wait_ms));
             return Reply::Later(Box::pin(async move {
-                env.sleep(wait).await;
+                if refused.code == ErrorCode::ShareSessionLimitReached {
+                    ctx.services
+                        .env
+                        .timeout(wait, await_free_session(&ctx.services.share_groups, sessions_max(&ctx)))
+                        .await;
+                }
                 ShareFetchAnswer::refused(refused).encode()
             }));
         }
@@ -120,12 +125,14 @@ fn begin(
             .flat_map(|topic| topic.partitions.iter().map(|partition| id(topic.topic_id, *partition)))
             .collect(),
     };
-    let sessions_max = ctx.services.config.load().broker().group_share_max_share_sessions;
     let groups = &ctx.services.share_groups;
     ctx.connection.watch_share_sessions(groups);
-    let sessions_max = usize::try_from(sessions_max).unwrap_or(0);
-    let partitions = groups.sessions.lock().fetch(member, session, sessions_max)?;
+    let partitions = groups.sessions.lock().fetch(member, session, sessions_max(ctx))?;
     Ok(partitions)
+}
+
+fn sessions_max(ctx: &Context) -> usize {
+    usize::try_from(ctx.services.config.load().broker().group_share_max_share_sessions).unwrap_or(0)
 }
 
 fn acknowledgements(request: ShareFetchRequest) -> Vec<(TopicIdPartition, Vec<AcknowledgementBatch>)> {

@@ -45,6 +45,7 @@ pub struct ShareGroups {
     /// The origin of the times of locks.
     born: Instant,
     pub sessions: Mutex<ShareSessions>,
+    session_ended: Notify,
     hosted: Mutex<BTreeMap<SharePartitionKey, Arc<HostedSharePartition>>>,
     closed: Arc<ClosedConnections>,
     /// Counts of acknowledged records, by acknowledgement type.
@@ -84,6 +85,7 @@ impl ShareGroups {
             discarded: DiscardedRecords::new(),
             born: handles.env.now(),
             sessions: Mutex::default(),
+            session_ended: Notify::new(),
             hosted: Mutex::default(),
             closed: Arc::default(),
             acknowledged: Default::default(),
@@ -250,6 +252,7 @@ impl ShareGroups {
 
     /// Frees the records of a member whose session is over, and closes the share partitions of a group without members.
     pub(crate) fn leave(self: &Arc<Self>, member: &ShareMemberId) {
+        self.session_ended.notify_waiters();
         let is_last = !self.sessions.lock().has_group(&member.group);
         for hosted in self.of_group(&member.group) {
             hosted.release(self, &member.id);
@@ -265,6 +268,17 @@ impl ShareGroups {
         let hosted = self.hosted.lock();
         let of_group = hosted.range(first..).take_while(|(key, _)| key.group == *group);
         of_group.map(|(_, hosted)| Arc::clone(hosted)).collect()
+    }
+}
+
+/// Returns when the broker has fewer than `sessions_max` share sessions.
+pub async fn await_free_session(groups: &ShareGroups, sessions_max: usize) {
+    loop {
+        let ended = groups.session_ended.notified();
+        if groups.sessions.lock().count() < sessions_max {
+            return;
+        }
+        ended.await;
     }
 }
 

@@ -28,7 +28,7 @@ mod retries;
 mod sessions;
 
 pub use fetch::{ShareFetch, ShareTarget, SharedReads};
-pub use groups::{ShareConnection, ShareGroups, ShareSettings, retries_of};
+pub use groups::{ShareConnection, ShareGroups, ShareSettings, await_free_session, retries_of};
 pub use hosted::HostedSharePartition;
 pub use offsets::{ShareOffsets, SharePartitionProgress};
 pub use persister::{ByTopic, SharePersister, ShareStateCall};

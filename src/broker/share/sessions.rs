@@ -100,6 +100,10 @@ impl ShareSessions {
         self.by_member.extract_if(.., |_, session| session.connection == connection).map(|(member, _)| member).collect()
     }
 
+    pub(super) fn count(&self) -> usize {
+        self.by_member.len()
+    }
+
     /// True if a member of the group has a session.
     pub fn has_group(&self, group: &Arc<str>) -> bool {
         let first = ShareMemberId { group: Arc::clone(group), id: Arc::from("") };
