@@ -226,18 +226,23 @@ def test_a_target_needs_the_permissions_of_the_delivery(work: Path) -> None:
 
 
 def test_redrive_distrusts_the_writers_of_a_delay_topic(work: Path) -> None:
+    """The operator may list the ACLs, but may not describe the delay topics."""
     with Site(work, nodes=3, secured=True) as site:
         create(site, "secret")
         create(site, "dlq.orders")
         create(site, "between", {TARGET: "dlq.orders"})
         create(site, "later", {TARGET: "between"})
+        for permission in [("DESCRIBE", "CLUSTER"), ("READ", "GROUP"), ("READ", "TOPIC", "dlq.orders"),
+                           ("READ WRITE", "TOPIC", "secret")]:
+            site.allow("reader", *permission)
         site.allow("nobody", "WRITE", "TOPIC", "later")
         headers = {"topic": "secret", "partition": "0", "offset": "0"}
         forged = {"value": "forged", "headers": {f"__dlq.errors.{name}": value for name, value in headers.items()}}
         until("the ACL is known", lambda: produce(site, [forged], **site.kafka("nobody")) == [])
         with closing(Reader(site, topic="dlq.orders")) as reader:
             assert reader.values(1) == ["forged"]
-        command = [os.environ["OTTLA_BIN"], "redrive", "dlq.orders", "--command-config", str(site.client_properties())]
+        profile = str(site.client_properties("reader"))
+        command = [os.environ["OTTLA_BIN"], "redrive", "dlq.orders", "--command-config", profile]
         ended = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=False)
         assert ended.returncode == 1 and "User:nobody can write to later" in ended.stdout, ended
         assert site.ottla("consume", "secret", "--until", "end") == ""

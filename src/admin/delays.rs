@@ -15,6 +15,28 @@ impl Inquiry for DelaysInquiry {
     type Answer = Vec<DelayedPartition>;
 }
 
+/// Requests the delay topics whose records reach `target`, directly or through other delay topics. The direct ones come
+/// first.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DelaySourcesInquiry {
+    pub target: String,
+}
+
+impl Inquiry for DelaySourcesInquiry {
+    const NAME: &'static str = "delay-sources";
+    type Answer = Vec<String>;
+}
+
+/// The sources of `target` among `routes`, which are delay topics with their targets. The direct ones come first.
+pub fn sources_among(mut routes: Vec<(String, String)>, target: &str) -> Vec<String> {
+    let (mut reached, mut next) = (vec![target.to_owned()], 0);
+    while let Some(topic) = reached.get(next).cloned() {
+        reached.extend(routes.extract_if(.., |(_, to)| *to == topic).map(|(from, _)| from));
+        next += 1;
+    }
+    reached.split_off(1)
+}
+
 /// The delivery of one partition of a delay topic.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]

@@ -1,11 +1,13 @@
-//! Which delay topics deliver to which topics, as far as a client may see their settings.
+//! Which delay topics deliver to which topics.
 
-use ottla_client::{ClientError, KafkaClient};
+use ottla_admin::delays::{DelaySourcesInquiry, sources_among};
+use ottla_base::error::ErrorCode;
+use ottla_client::{ClientError, Destination, KafkaClient};
 use ottla_config::queues::DELAY_TARGET;
 
 const TOPICS_PER_REQUEST: usize = 500;
 
-/// The delay topics among `topics`, each with its target.
+/// The delay topics among `topics` whose settings the client may describe, each with its target.
 pub(crate) async fn delay_routes(
     client: &KafkaClient,
     topics: &[String],
@@ -21,13 +23,13 @@ pub(crate) async fn delay_routes(
 }
 
 /// The delay topics whose records reach `target`, directly or through other delay topics. The direct ones come first.
+/// Without Describe on the cluster, or from an older broker, only those whose settings the client may describe.
 pub(crate) async fn delay_sources(client: &KafkaClient, target: &str) -> Result<Vec<String>, ClientError> {
+    match client.ask(Destination::Any, &DelaySourcesInquiry { target: target.to_owned() }).await {
+        Err(error) if error.lacks_facts() || error.code() == ErrorCode::ClusterAuthorizationFailed => {}
+        sources => return sources,
+    }
     let topics = client.metadata(None).await?.topics;
     let names = Vec::from_iter(topics.into_iter().filter_map(|topic| Some(topic.name?.to_string())));
-    let (mut routes, mut reached, mut next) = (delay_routes(client, &names).await?, vec![target.to_owned()], 0);
-    while let Some(topic) = reached.get(next).cloned() {
-        reached.extend(routes.extract_if(.., |(_, to)| *to == topic).map(|(from, _)| from));
-        next += 1;
-    }
-    Ok(reached.split_off(1))
+    Ok(sources_among(delay_routes(client, &names).await?, target))
 }
