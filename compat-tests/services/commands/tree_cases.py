@@ -40,10 +40,15 @@ ARGUMENTS = {
 }
 # The values with which flags are tried. Every other flag gets a name that no other command has created.
 VALUES = {"--bootstrap-server": "missing:port", "--data-dir": "/dev/null/missing", "--timeout": "0"}
-# These take effect only in a state that this test does not set up: an encrypted topic, a second cluster, a registry
-# that requires authentication, or the data of a KRaft node.
-UNCHECKED = re.compile(r"encryption (rotate|retire|rotate-root) --(receipt|timeout)|migrate compare --(topics|exclude)"
-                       r"|schemas \w+ --token|(storage format|import|export) --data-dir")
+# These take effect only in a state that this test does not set up. Each row names the test that does.
+ELSEWHERE = {
+    r"encryption (rotate|retire|rotate-root) --(receipt|timeout)": "services/commands/shared_flag_cases.py",
+    r"schemas \w+ --token": "services/commands/shared_flag_cases.py",
+    r"migrate compare --(topics|exclude)": "migration/migrate/compare_cases.py",
+    r"storage format --data-dir": "services/commands/shared_flag_cases.py",
+    r"import --data-dir": "migration/import/suite.py",
+    r"export --data-dir": "operations/monitoring/tier.py",
+}
 
 
 def _words(command: Command, source: str) -> list[str]:
@@ -129,7 +134,10 @@ def test_no_shared_flag_is_silently_ignored(site: Site) -> None:
         for flag in sorted(command.shared - set(words)):
             value = [VALUES.get(flag, "missing-" + command.name.replace(" ", "-"))] if command.flags[flag] else []
             _, out, err = outcome = _run(site, [*words, flag, *value], **variables)
-            if (flag in err and flag not in plain[2]) or UNCHECKED.fullmatch(f"{command.name} {flag}"):
+            if flag in err and flag not in plain[2]:
+                continue
+            if file := next((ELSEWHERE[it] for it in ELSEWHERE if re.fullmatch(it, f"{command.name} {flag}")), None):
+                assert f'"{flag}"' in (Path(__file__).parents[2] / file).read_text(), f"{file} does not use {flag}"
                 continue
             # A command that fails, or waits for confirmation, prints no JSON.
             is_used = _is_json(out) or not out if flag == "--json" else outcome != plain
