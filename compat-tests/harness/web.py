@@ -14,6 +14,7 @@ import select
 import os
 import ssl
 import subprocess
+import threading
 import time
 from collections.abc import Mapping
 from dataclasses import dataclass
@@ -233,8 +234,10 @@ class Site:
         if self.has_tls:
             lines += ["ssl.truststore.type=PEM", f"ssl.truststore.location={self.authority}"]
         file = self.work / f"{user}.properties"
-        file.write_text("".join(f"{line}\n" for line in lines))
-        return file
+        # Another thread's command may be reading the file.
+        draft = file.with_suffix(f".{threading.get_ident()}")
+        draft.write_text("".join(f"{line}\n" for line in lines))
+        return draft.replace(file)
 
     def ottla(self, *words: str, user: str = "admin", given: bytes = b"", code: int = 0) -> str:
         """Runs a command with `given` as its input. Returns its output, or its errors if `code` is not 0."""

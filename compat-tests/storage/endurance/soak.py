@@ -82,7 +82,7 @@ def settings(work: Path, scale: float) -> dict[str, str]:
     (work / "root.key").write_text(ottla("encryption", "new-root-key"))
     timers_s = {"ottla.seal.delay.ms": 30, "ottla.reclaim.delay.max.ms": 60, "ottla.scrub.interval.ms": 30,
                 "ottla.tier.delete.delay.ms": 30, "ottla.tier.restore.point.interval.ms": 30, "log.roll.ms": 60,
-                "ottla.tier.restore.point.retention.ms": 120, "metadata.log.max.snapshot.interval.ms": 60,
+                "ottla.tier.restore.point.retention.ms": 120,
                 "remote.log.manager.task.interval.ms": 10, "log.cleaner.delete.retention.ms": 60}
     return {**{name: str(int(seconds * scale * 1000)) for name, seconds in timers_s.items()},
             "ottla.encryption.root.key": f"file:{work}/root.key", "ottla.encrypt": "true",
