@@ -98,7 +98,9 @@ def test_no_accepted_record_blocks_a_chain(site: Site, codec: str) -> None:
     rejected = produce(site, records, "later", **{"enable.idempotence": False, "batch.num.messages": 1})
     assert 0 < len(rejected) < len(sizes)
     assert produce(site, [record("last", key="last")]) == []
-    until("the last record", lambda: "last" in site.ottla("consume", "orders", "--last", "1", "--until", "end"))
+    # An earlier record is not text, so it must be printed as JSON.
+    until("the last record", lambda: site.ottla("consume", "orders", "--last", "1", "--until", "end", "--json"),
+          lambda printed: '"last"' in printed)
 
 
 def test_invalid_targets_are_rejected(site: Site) -> None:
