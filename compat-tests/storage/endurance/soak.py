@@ -33,7 +33,7 @@ from streams import (
 
 from harness.broker import exit_on_sigterm
 from harness.gauges import metrics
-from harness.report import Report, log
+from harness.report import Report, Skipped, log
 from harness.web import Site
 
 # How long records are kept, and the pauses between restarts and samples. A shorter run shortens them alike.
@@ -47,7 +47,7 @@ REPEATS_MIN = 10
 
 def main() -> int:
     parser = argparse.ArgumentParser(description=__doc__)
-    parser.add_argument("--minutes", type=float, default=120, help="length of the run, at least 3")
+    parser.add_argument("--minutes", type=float, default=120, help="at least 3, or 30 to judge growth")
     length_s = 60 * max(3, parser.parse_args().minutes)
     scale, work, report = min(1, length_s / FULL_LENGTH_S), Path(os.environ["OTTLA_WORK"]), Report()
     exit_on_sigterm()
@@ -67,6 +67,8 @@ def main() -> int:
             assert min(soak.repeats().values()) >= max(1, REPEATS_MIN * scale), soak.repeats()
         for name, allowance in FLAT.items():
             with report.check(f"flat-{name}"):
+                if scale < 1:
+                    raise Skipped(f"caches are still filling; run for at least {FULL_LENGTH_S // 60} minutes")
                 check_flat(name, soak.samples[name], allowance, report)
         with report.check("verify"):
             assert [node.stop() for node in site.nodes] == [0, 0, 0], "a node did not stop cleanly"
