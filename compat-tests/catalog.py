@@ -5,7 +5,7 @@ need a heavy toolchain either. The longest come first.
 """
 
 import suites
-from runner.preparation import every_file, operations_fuzzer, pytest_folder, pytest_in_namespaces, with_releases
+from runner.preparation import arm, every_file, operations_fuzzer, pytest_folder, pytest_in_namespaces, with_releases
 from runner.suite import Part, Suite
 
 SUITES = [
@@ -246,4 +246,6 @@ SUITES = [
           suites.install,
           covers="scripts/release scripts/package scripts/packaging scripts/debian docs/operate/install.md "
                  "compat-tests/harness/debian.py"),
+    Suite("arm", "the ARM release under qemu-user: main clients, kills, data from x86-64, a mixed cluster",
+          arm, covers="scripts/packaging/program", tools="qemu-user"),
 ]

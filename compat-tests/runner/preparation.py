@@ -79,12 +79,24 @@ def operations_fuzzer(options: Namespace) -> list[Program]:
     return [replace(program, env={**program.env, "OTTLA_FUZZ_SEEDS": seeds}, limit_s=4 * 3600)]
 
 
-def release_binary(variable: str) -> str:
-    """The binary that the variable names, or else that of its release, which is built once."""
+def arm(options: Namespace) -> list[Program]:
+    """Cross-compiles the release, unless OTTLA_ARM_BIN names a binary."""
+    (program,) = pytest_folder("arm")(options)
+    binary = given_or_built("OTTLA_ARM_BIN", "packaging/program", "aarch64")
+    return [replace(program, env={**program.env, "OTTLA_ARM_BIN": binary})]
+
+
+def given_or_built(variable: str, script: str, argument: str) -> str:
+    """The binary that the variable names, or else the one that a script in `scripts` builds."""
     if given := os.environ.get(variable):
         return os.path.abspath(given)
-    built = subprocess.run([TESTS.parent / "scripts" / "build-commit", RELEASES[variable]], stdout=subprocess.PIPE,
-                           text=True, check=False)
+    built = subprocess.run([TESTS.parent / "scripts" / script, argument], stdout=subprocess.PIPE, text=True,
+                           check=False)
     if built.returncode != 0:
-        raise Unavailable(f"scripts/build-commit {RELEASES[variable]} failed; set {variable} to use an existing binary")
+        raise Unavailable(f"scripts/{script} {argument} failed; set {variable} to use an existing binary")
     return built.stdout.strip()
+
+
+def release_binary(variable: str) -> str:
+    """The binary that the variable names, or else that of its release, which is built once."""
+    return given_or_built(variable, "build-commit", RELEASES[variable])
