@@ -31,20 +31,7 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
         asked.and_then(|member| begin(ctx, &member, &request, is_renewal).map(|partitions| (member, partitions)));
     let (member, partitions) = match asked {
         Ok(asked) => asked,
-        Err(refused) => {
-            ctx.count_error(refused.code);
-            // A member that is refused a session would try again at once, so its response waits for a free one.
-            let (ctx, wait) = (ctx.clone(), millis(request.max_wait_ms));
-            return Reply::Later(Box::pin(async move {
-                if refused.code == ErrorCode::ShareSessionLimitReached {
-                    ctx.services
-                        .env
-                        .timeout(wait, await_free_session(&ctx.services.share_groups, sessions_max(&ctx)))
-                        .await;
-                }
-                ShareFetchAnswer::refused(refused).encode()
-            }));
-        }
+        Err(refused) => return reject(ctx, refused, request.max_wait_ms),
     };
     let settings = ctx.services.share_groups.settings(&member.group);
     let fetch = ShareFetch {
@@ -95,6 +82,19 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
         ShareFetchAnswer::new(&ctx, named, acknowledged, shared, (throttle_ms, settings.lock_ms))
             .encode()
             .holding(memory)
+    }))
+}
+
+/// A member that is refused a session would try again at once, so its response waits for a free one.
+fn reject(ctx: &Context, refused: ApiError, max_wait_ms: i32) -> Reply<Body> {
+    ctx.count_error(refused.code);
+    let ctx = ctx.clone();
+    Reply::Later(Box::pin(async move {
+        if refused.code == ErrorCode::ShareSessionLimitReached {
+            let free = await_free_session(&ctx.services.share_groups, sessions_max(&ctx));
+            ctx.services.env.timeout(millis(max_wait_ms), free).await;
+        }
+        ShareFetchAnswer::refused(refused).encode()
     }))
 }
 
