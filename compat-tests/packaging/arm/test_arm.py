@@ -25,6 +25,8 @@ from runner.folders import TESTS
 # Debian's libc6-arm64-cross and libgcc-s1-arm64-cross.
 LIBRARIES = Path("/usr/aarch64-linux-gnu")
 SUITES = ("java", "python-confluent", "franz-go", "kafka-python", "kafkajs", "kill")
+# Without the timed start, which must take under a second.
+ARGUMENTS = {"kill": ["--size", "0"]}
 CODECS = ("none", "gzip", "snappy", "lz4", "zstd")
 PARTITIONS = 3
 
@@ -59,8 +61,8 @@ def producing(bootstrap: str, topic: str, codec: str = "none", replicas: int = 1
 @pytest.mark.parametrize("suite", SUITES)
 def test_suite(work: Path, suite: str) -> None:
     variables = {**os.environ, "OTTLA_BIN": emulated(work).program}
-    ended = subprocess.run([sys.executable, "-B", TESTS / "run.py", suite], env=variables, capture_output=True,
-                           text=True, check=False)
+    ended = subprocess.run([sys.executable, "-B", TESTS / "run.py", suite, *ARGUMENTS.get(suite, [])], env=variables,
+                           capture_output=True, text=True, check=False)
     assert ended.returncode == 0, (ended.stdout + ended.stderr)[-4000:]
 
 
