@@ -124,7 +124,8 @@ need_suite_tools() {
       prometheus) need_prometheus || say "Prometheus could not be fetched" ;;
       # node-rdkafka compiles its librdkafka with the codecs whose headers it finds.
       compression-headers) [[ -e /usr/include/zlib.h && -e /usr/include/zstd.h ]] || missing+=(zlib1g-dev libzstd-dev) ;;
-      qemu-user) { have qemu-aarch64 && [ -d /usr/aarch64-linux-gnu/lib ]; } || missing+=(qemu-user libgcc-s1-arm64-cross) ;;
+      qemu-user)
+        { have qemu-aarch64 && [ -d /usr/aarch64-linux-gnu/lib ]; } || missing+=(qemu-user libgcc-s1-arm64-cross) ;;
       xfsprogs) have mkfs.xfs || missing+=(xfsprogs) ;;
       *) have "$tool" || missing+=("$tool") ;;
     esac
