@@ -15,7 +15,7 @@ use ottla_config::Config;
 use ottla_encryption::KeyError;
 use ottla_metadata::maintenance_broker;
 use ottla_metadata::{ClusterImage, Job, JobKind, JobState, JobWork, Metadata, awaited_by, earlier_ids};
-use ottla_partitions::Partitions;
+use ottla_partitions::{DiskCare, Partitions};
 
 pub(crate) struct Duties {
     env: Env,
@@ -64,6 +64,7 @@ impl Duties {
         self.seen = image.orders.latest();
         if self.env.now() >= self.retry_at
             && let Err(why) = self.carry_out(image, passes).await
+            && !DiskCare(&self.partitions).is_closed()
         {
             tracing::error!(why, "cannot complete an erasure or key rotation job, retrying");
             self.retry_at = self.env.now() + FAILED_PAUSE;

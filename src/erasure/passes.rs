@@ -16,7 +16,7 @@ use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::pacing::time_at_rate;
 use ottla_config::Config;
 use ottla_metadata::Jobs;
-use ottla_partitions::{Partitions, RewriteTurn};
+use ottla_partitions::{DiskCare, Partitions, RewriteTurn};
 
 /// The steps, of about a megabyte each, in one turn.
 const TURN_STEPS: u32 = 128;
@@ -80,7 +80,9 @@ impl Passes {
         };
         let turn = partition.rewrite(jobs, TURN_STEPS, pause).await;
         let report = |why: &String| {
-            tracing::error!(?partition, why, "cannot rewrite the log to erase or encrypt records, retrying");
+            if !DiskCare(&self.partitions).is_closed() {
+                tracing::error!(?partition, why, "cannot rewrite the log to erase or encrypt records, retrying");
+            }
         };
         turn.inspect_err(report).ok()
     }

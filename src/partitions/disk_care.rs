@@ -215,6 +215,11 @@ impl<'a> DiskCare<'a> {
         self.0.log_dirs().is_rebuilding.load(Ordering::Relaxed)
     }
 
+    /// True once the shutdown has closed the directories. Work that fails from then on needs no attention.
+    pub fn is_closed(self) -> bool {
+        self.0.log_dirs().is_closed()
+    }
+
     /// Closes the directories. If a rebuild is due, prepares new indexes for the next startup. Blocking.
     pub fn close(self) {
         let log_dirs = self.0.log_dirs();
