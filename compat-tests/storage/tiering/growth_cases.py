@@ -19,7 +19,7 @@ from commands import erase, offline, online, restorable_end, restore_points, roo
 from harness.report import Report, log
 from harness.speaker import Speaker
 from harness.waiting import until
-from history_cases import FEW_RUNS, SMALL_RUNS, await_restore_point, back_up
+from history_cases import FEW_RUNS, SMALL_RUNS, await_restore_point, back_up, restore
 
 OLD_TIER = Path(__file__).with_name("tier-1.tar.xz")
 PARTITIONS = 1000
@@ -83,7 +83,10 @@ def test_indexed_runs_behave_as_others(work: Path) -> None:
 
 
 def test_old_bucket_is_indexed_under_kills(work: Path) -> None:
-    """The data directory, key ring and bucket of tier format 1 serve a restore, and then become format 2."""
+    """The data directory, key ring and bucket of tier format 1 serve a restore, and then become format 2.
+
+    A backup from before the upgrade was finalized cannot read that bucket, so it must not promise a rollback.
+    """
     with tiered(work, "folder", starts=False, settings=FEW_RUNS) as bed:
         with tarfile.open(OLD_TIER) as archive:
             archive.extractall(work, filter="data")
@@ -97,6 +100,8 @@ def test_old_bucket_is_indexed_under_kills(work: Path) -> None:
         bed.check("secret")
         bed.await_rounds()
         assert point_bytes(bed) > SMALL_POINT_BYTES, "runs were indexed before the upgrade was finalized"
+        backup = back_up(node)
+        assert can_roll_back(bed)
         online(bed, "upgrade", "finalize")
         chance = random.Random(61)
         for _kill in range(10):
@@ -106,6 +111,17 @@ def test_old_bucket_is_indexed_under_kills(work: Path) -> None:
         for topic in ("plain", "secret"):
             assert bed.offset(topic, EARLIEST_LOCAL) > 0
             bed.check(topic)
+        await_restore_point(bed, "plain")
+        node.kill()
+        restore(node, backup)
+        node.start()
+        until("no rollback is promised", lambda: not can_roll_back(bed))
+        online(bed, "upgrade", "finalize")
+        bed.check("plain")
+
+
+def can_roll_back(bed: Bed) -> bool:
+    return bool(json.loads(online(bed, "upgrade", "status", "--json"))["can_roll_back"])
 
 
 def test_completed_erasures_leave_the_metadata(work: Path) -> None:

@@ -18,6 +18,8 @@ pub(super) async fn report(ctx: &Context, _: UpgradeInquiry) -> Result<UpgradeRe
     let levels = node_levels(&ctx.services.metadata, &voters);
     let latest_level = levels.nodes.values().flatten().copied().max().unwrap_or(0);
     let finalized = levels.finalized >= latest_level;
+    // After a restore, the bucket may already have the format that an earlier finalization enabled.
+    let is_bucket_unknown = image.tier.owner.other.is_some() && levels.finalized < version::LEVEL_TIER_INDEXES;
     let nodes = levels.nodes.iter().map(|(id, level)| NodeVersion {
         id: id.0,
         level: *level,
@@ -32,7 +34,7 @@ pub(super) async fn report(ctx: &Context, _: UpgradeInquiry) -> Result<UpgradeRe
             finalized_level: levels.finalized,
             latest_level,
             finalized,
-            can_roll_back: !finalized,
+            can_roll_back: !finalized && !is_bucket_unknown,
             nodes: nodes.collect(),
         },
     })
