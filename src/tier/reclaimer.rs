@@ -216,6 +216,9 @@ impl Reclaimer {
             removals.iter().zip(&taken).filter(|(_, is_taken)| **is_taken).for_each(|(it, _)| tally.add_records(it));
             tally.submit(parts).await;
             has_progress |= taken.contains(&true);
+            if taken.contains(&true) && groups.iter().any(|(_, runs)| runs.len() > 1) {
+                tracing::debug!("merged small ranges of tiered data");
+            }
         }
         Ok(has_progress)
     }

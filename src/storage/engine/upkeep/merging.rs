@@ -63,6 +63,9 @@ pub(super) fn files_to_merge(
     let candidates: Vec<_> = candidates.into_iter().map(|(_, candidate)| candidate).collect();
     let mut merges = candidates.chunk_by(|one, next| one.class == next.class).flat_map(|all| fitting(all, bytes_max));
     let merge = merges.find(|merge| gain_of(merge) >= gain);
+    if let Some(merge) = merge {
+        tracing::debug!(files = merge.len(), "merging data files that have small blocks");
+    }
     Ok(merge.map(|merge| (merge.iter().map(|it| it.file).collect(), merge.iter().map(|it| it.bytes).sum())))
 }
 
