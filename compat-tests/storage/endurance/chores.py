@@ -1,6 +1,5 @@
 """What operators and applications do again and again during the soak."""
 
-import json
 import os
 import shutil
 import subprocess
@@ -8,13 +7,13 @@ import threading
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
-from confluent_kafka import AcknowledgeType, ShareConsumer
-from streams import CLIENT, Worker
+from streams import Worker
 
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 PAGES = ("/", "/topics", "/topics/by-time", "/groups", "/schemas")
+ROOT_KEY_ROUNDS = 5
 
 
 def ottla(*words: str) -> str:
@@ -33,6 +32,8 @@ class Chores(Worker):
         site.ottla("policies", "create", "scratch", "--topics", "scratch-.*", "--partitions", "..8")
         site.ottla("configs", "set", "--default-user", "producer_byte_rate=100000000")
         site.ottla("topics", "create", "people", "--config", "cleanup.policy=compact")
+        site.ottla("topics", "create", "validated", "--config", "confluent.value.schema.validation=true",
+                   "--config", "retention.ms=60000")
         site.ottla("cluster-mirrors", "create", "soak", "--mirror-config", str(source.client_properties()))
         site.ottla("cluster-mirrors", "start", "soak", "--topics", "mirrored")
         until("the mirrored topic", lambda: "mirrored" in site.ottla("topics", "list"))
@@ -41,6 +42,7 @@ class Chores(Worker):
         with self.lock:
             with self._scratch_topic() as topic:
                 self._use_http(topic)
+                self._use_validation()
                 self._use_access_control(topic)
                 assert self.site.ottla("consume", topic, "--group", topic, "--from-beginning", "-n", "1") == '"one"\n'
             self._change_keys()
@@ -72,6 +74,13 @@ class Chores(Worker):
         with closing(self.site.web("console")) as console:
             assert [console.get(page).status for page in PAGES] == [200] * len(PAGES)
 
+    def _use_validation(self) -> None:
+        with closing(self.site.rest()) as rest:
+            valid = {"value_schema": '"string"', "records": [{"value": "one"}]}
+            until("the valid record", lambda: rest.post("/topics/validated", valid,
+                                                        kind="application/vnd.kafka.avro.v2+json").status == 200)
+        assert "schema" in self.site.ottla("produce", "validated", given=b"invalid\n", code=1)
+
     def _use_access_control(self, name: str) -> None:
         self.site.ottla("users", "create", name, "--password", "a-long-password")
         self.site.ottla("roles", "create", name, "--preset", "reader", "--prefix", name, "--yes")
@@ -80,6 +89,10 @@ class Chores(Worker):
 
     def _change_keys(self) -> None:
         site, receipt = self.site, str(self.site.work / "receipt.json")
+        if self.rounds % ROOT_KEY_ROUNDS == 0:
+            keys = site.work / "root.key"
+            keys.write_text(ottla("encryption", "new-root-key") + keys.read_text())
+            site.ottla("encryption", "rotate-root")
         site.ottla("encryption", "rotate", "by-time")
         site.ottla("encryption", "retire", ("by-time", "tiered", "compacted")[self.rounds % 3], "--yes")
         site.ottla("produce", "people", "--key-separator", ":", given=b"stays:1\nleaves:2\n")
@@ -91,29 +104,3 @@ class Chores(Worker):
         backup = self.site.work / "backup"
         ottla("backup", "--data-dir", str(self.site.node(1).data), str(backup))
         shutil.rmtree(backup)
-
-
-class ShareWorker(Worker):
-    """A share consumer that releases every tenth record once, so that the record waits for its back-off."""
-
-    def __init__(self, site: Site, topic: str) -> None:
-        super().__init__()
-        self.site, self.retried = site, 0
-        site.ottla("configs", "set", "--group", "workers", "ottla.share.backoff.ms=500")
-        self.consumer = ShareConsumer({**site.kafka(), **CLIENT, "group.id": "workers",
-                                       "share.acknowledgement.mode": "explicit"})
-        self.consumer.subscribe([topic])
-
-    def step(self) -> None:
-        for message in self.consumer.poll(0.5):
-            if not message.error():
-                fails = message.offset() % 10 == 0 and message.delivery_count() == 1
-                self.retried += message.delivery_count() > 1
-                self.consumer.acknowledge(message, AcknowledgeType.RELEASE if fails else AcknowledgeType.ACCEPT)
-        self.stopping.wait(0.2)
-
-    def close(self) -> None:
-        """Records were retried, and none was given up."""
-        retries = json.loads(self.site.ottla("groups", "describe", "workers", "--json"))["retries"]
-        self.consumer.close()
-        assert self.retried and not retries["discarded"], f"{self.retried} records were retried: {retries}"

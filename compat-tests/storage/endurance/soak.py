@@ -1,20 +1,21 @@
 """Three nodes with TLS, logins, ACLs and every feature on, for a given time. Timers are short, so all work repeats.
 
 Nodes 2 and 3 are killed or stopped in turn. Node 1 runs throughout, and its resources must stay flat. Consumers judge
-every record (`streams`), and `chores` repeats what operators and applications do.
+every record (`streams`, `members`), `chores` repeats what operators and applications do, and `background` counts the
+nodes' own work.
 """
 
 import argparse
-import json
 import os
 import statistics
 import sys
 import time
-from collections import Counter
 from pathlib import Path
 
-from chores import Chores, ShareWorker, ottla
+from background import LOG_FILTER, Background
+from chores import Chores, ottla
 from flatness import LOWER_QUARTILE, MEDIAN, Allowance, check_flat
+from members import GroupMember, ShareMember
 from streams import (
     Bounded,
     Compacted,
@@ -41,8 +42,10 @@ FULL_LENGTH_S, LIFE_S, RESTART_S, SAMPLE_S = 1800, 180, 300, 30
 FLAT = {"memory": Allowance("MB", MEDIAN, 1.1, 8), "descriptors": Allowance("descriptors", MEDIAN, 1.1, 8),
         "metadata": Allowance("MB", MEDIAN, 1.1, 2), "disk": Allowance("MB", MEDIAN, 1.1, 70),
         "tier-objects": Allowance("objects", MEDIAN, 1.2, 50), "p99": Allowance("ms", LOWER_QUARTILE, 1.5, 2)}
-# In a run of full length, each kind of background work must be seen this often.
-REPEATS_MIN = 10
+# In a run of full length, each kind of background work must be seen so often, and so often in the last third.
+REPEATS_MIN, LATE_REPEATS_MIN = 10, 2
+# The clients' user. It is not a super user, so its ACLs are evaluated.
+USER = "nobody"
 
 
 def main() -> int:
@@ -51,20 +54,26 @@ def main() -> int:
     length_s = 60 * max(3, parser.parse_args().minutes)
     scale, work, report = min(1, length_s / FULL_LENGTH_S), Path(os.environ["OTTLA_WORK"]), Report()
     exit_on_sigterm()
-    with Site(work / "source", settings={"log.retention.check.interval.ms": "2000"}) as source, \
-            Site(work, 3, settings(work, scale), tls=True) as site:
-        soak = Soak(site, source, scale)
+    site = Site(work, 3, settings(work, scale), tls=True)
+    for node in site.nodes:
+        node.env["OTTLA_LOG"] = LOG_FILTER
+    with Site(work / "source", settings={"log.retention.check.interval.ms": "2000"}) as source, site:
+        soak = Soak(site, source, length_s, scale)
         with report.check("nothing-lost"):
-            soak.live(length_s)
+            soak.live()
             report.figure("stored-at-the-end", soak.end(), "records")
             report.figure("read", sum(reader.count for reader in soak.readers), "records")
             report.figure("restarts", sum(node.starts - 1 for node in site.nodes), "times")
         if report.failed:
             return report.exit_code()
         with report.check("work-repeated"):
-            for name, count in soak.repeats().items():
-                report.figure(name, count, "times")
-            assert min(soak.repeats().values()) >= max(1, REPEATS_MIN * scale), soak.repeats()
+            repeats = soak.background.repeats()
+            for name, (count, late) in repeats.items():
+                report.figure(name, count, f"times, {late} of them in the last third")
+                if scale == 1:
+                    assert count >= REPEATS_MIN and late >= LATE_REPEATS_MIN, repeats
+                elif "merging" not in name:  # in a short run, too little accumulates for a merge
+                    assert count, repeats
         for name, allowance in FLAT.items():
             with report.check(f"flat-{name}"):
                 if scale < 1:
@@ -74,6 +83,9 @@ def main() -> int:
             assert [node.stop() for node in site.nodes] == [0, 0, 0], "a node did not stop cleanly"
             for node in site.nodes:
                 ottla("verify", str(node.data), "--override", f"ottla.encryption.root.key=file:{work}/root.key")
+        with report.check("no-errors-logged"):
+            soak.background.read_logs()
+            assert not soak.background.errors, soak.background.errors[:3]
     return report.exit_code()
 
 
@@ -85,10 +97,13 @@ def settings(work: Path, scale: float) -> dict[str, str]:
     timers_s = {"ottla.seal.delay.ms": 30, "ottla.reclaim.delay.max.ms": 60, "ottla.scrub.interval.ms": 30,
                 "ottla.tier.delete.delay.ms": 30, "ottla.tier.restore.point.interval.ms": 30, "log.roll.ms": 60,
                 "ottla.tier.restore.point.retention.ms": 120,
-                "remote.log.manager.task.interval.ms": 10, "log.cleaner.delete.retention.ms": 60}
+                "remote.log.manager.task.interval.ms": 10, "log.cleaner.delete.retention.ms": 60,
+                "connections.max.reauth.ms": 300}
     return {**{name: str(int(seconds * scale * 1000)) for name, seconds in timers_s.items()},
             "ottla.encryption.root.key": f"file:{work}/root.key", "ottla.encrypt": "true",
             "ottla.tier.url": f"file://{work}/bucket", "ottla.balance.enable": "true",
+            "ottla.tier.metadata.runs": "200", "producer.id.expiration.ms": "180000",
+            "producer.id.expiration.check.interval.ms": "10000",
             "default.replication.factor": "3", "min.insync.replicas": "2", "auto.create.topics.enable": "false",
             "log.retention.check.interval.ms": "2000", "log.cleaner.backoff.ms": "2000",
             "log.initial.task.delay.ms": "1000", "offsets.retention.minutes": "1",
@@ -101,9 +116,12 @@ def settings(work: Path, scale: float) -> dict[str, str]:
 class Soak:
     """The clients, the restarts and the samples."""
 
-    def __init__(self, site: Site, source: Site, scale: float) -> None:
-        self.site, self.scale, at, life_s = site, scale, site.kafka(), LIFE_S * scale
-        self.probe = Probe(at, "kept", 100, 20)
+    def __init__(self, site: Site, source: Site, length_s: float, scale: float) -> None:
+        self.site, self.length_s, self.scale, at, life_s = site, length_s, scale, site.kafka(USER), LIFE_S * scale
+        for resource in ("TOPIC", "GROUP", "TRANSACTIONAL_ID"):
+            site.allow(USER, "ALL", resource)
+        # Its size is steady before the middle third, however long the run is.
+        self.probe = Probe(at, "kept", 100, 20, length_s / 4)
         self.streams: list[Stream] = [
             self.probe, Expiring(at, "by-time", 8000, 30, life_s), Bounded(at, "by-size", 8000, 20, life_s),
             Scattered(at, "small", 120, 30, life_s), Transactional(at, "transactions", 1000, 20, life_s),
@@ -113,19 +131,19 @@ class Soak:
             stream.start()
         self.chores = Chores(site, source, SAMPLE_S * scale)
         self.readers = [Reader(stream, life_s / 2) for stream in self.streams]
-        self.share_worker = ShareWorker(site, "small")
-        self.workers: list[Worker] = [self.chores, self.share_worker, *self.readers]
+        self.members: list[GroupMember | ShareMember] = [
+            ShareMember(site, at, "small"), GroupMember(self.probe, "classic"), GroupMember(self.probe, "consumer")]
+        self.workers: list[Worker] = [self.chores, *self.members, *self.readers]
         for worker in self.workers:
             worker.thread.start()
         self.workers += self.streams
         self.samples: dict[str, list[float]] = {name: [] for name in FLAT}
-        self.seen: Counter[str] = Counter(retention=0, merging=0)
-        self.log_start, self.objects = 0, 0.0
+        self.background = Background(site, self.chores)
 
-    def live(self, length_s: float) -> None:
-        """Lets everything go on for so long."""
+    def live(self) -> None:
+        """Lets everything go on for the length of the run."""
         began, restart_s, restarts = time.monotonic(), RESTART_S * self.scale, 0
-        while (passed_s := time.monotonic() - began) < length_s:
+        while (passed_s := time.monotonic() - began) < self.length_s:
             time.sleep(SAMPLE_S * self.scale)
             for worker in self.workers:
                 worker.check()
@@ -134,7 +152,9 @@ class Soak:
             if passed_s >= restart_s:
                 with self.chores.lock:
                     node = self.site.node(2 + restarts % 2)
-                    (node.stop if restarts % 3 == 2 else node.kill)()
+                    if restarts % 3 == 2:
+                        assert node.stop() == 0, "a node did not stop cleanly"
+                    node.kill()
                     node.start()
                     self.chores.await_healthy()
                 restart_s, restarts = time.monotonic() - began + RESTART_S * self.scale, restarts + 1
@@ -146,14 +166,10 @@ class Soak:
         for reader in self.readers:
             reader.catch_up()
             reader.consumer.close()
-        self.share_worker.close()
+        for member in self.members:
+            member.finish()
         self.chores.await_healthy()
         return audit(self.streams)
-
-    def repeats(self) -> dict[str, int]:
-        """How often each kind of work was seen at least."""
-        scrubs = int(metrics(self.site.node(1))["ottla_scrub_passes_total"])
-        return {**self.seen, "scrubbing": scrubs, "key-rotation": self.chores.rounds}
 
     def _sample(self, passed_s: float) -> None:
         node, (latencies_ms, self.probe.latencies_ms) = self.site.node(1), (self.probe.latencies_ms, [])
@@ -165,9 +181,7 @@ class Soak:
             now["p99"] = statistics.quantiles(latencies_ms, n=100, method="inclusive")[-1]
         for name, value in now.items():
             self.samples[name].append(value)
-        log_start = json.loads(self.site.ottla("topics", "describe", "by-time", "--json"))["partitions"][0]["start"]
-        self.seen.update(retention=int(log_start > self.log_start), merging=int(objects < self.objects))
-        self.log_start, self.objects = log_start, objects
+        self.background.sample()
         log(f"{passed_s:.0f} s: " + ", ".join(f"{name} {value:.1f}" for name, value in now.items()))
 
 

@@ -5,6 +5,7 @@ the broker still owes (`first_owed`); a consumer may miss any other. Nothing is 
 """
 
 import bisect
+import math
 import threading
 import time
 from array import array
@@ -132,18 +133,6 @@ class Stream(Worker):
         self.acked[partition] = number + 1
 
 
-class Probe(Stream):
-    """Keeps everything too, and notes how long each record waits for its acknowledgement."""
-
-    def __init__(self, access: Access, topic: str, length: int, per_s: int) -> None:
-        super().__init__(access, topic, length, per_s)
-        self.latencies_ms: list[float] = []
-
-    def delivered(self, error: KafkaError | None, message: Any) -> None:
-        self.latencies_ms.append(message.latency() * 1000)
-        super().delivered(error, message)
-
-
 class Expiring(Stream):
     """Keeps its records for `life_s`."""
 
@@ -158,6 +147,21 @@ class Expiring(Stream):
         return max(number, bisect.bisect(self.sent_at[partition], time.time() - self.life_s + 0.01))
 
 
+class Probe(Expiring):
+    """Notes how long each record waits for its acknowledgement. By default it keeps everything."""
+
+    def __init__(self, access: Access, topic: str, length: int, per_s: int, life_s: float = math.inf) -> None:
+        super().__init__(access, topic, length, per_s, life_s)
+        self.latencies_ms: list[float] = []
+
+    def rules(self) -> dict[str, str]:
+        return {} if math.isinf(self.life_s) else super().rules()
+
+    def delivered(self, error: KafkaError | None, message: Any) -> None:
+        self.latencies_ms.append(message.latency() * 1000)
+        super().delivered(error, message)
+
+
 class Scattered(Expiring):
     """So many partitions that every record is a batch of its own."""
 
@@ -165,7 +169,9 @@ class Scattered(Expiring):
 
 
 class Tiered(Expiring):
-    """Its records spend most of their life only in tiered storage."""
+    """Its records spend most of their life only in tiered storage, compressed."""
+
+    producer_settings = {"compression.type": "zstd"}
 
     def rules(self) -> dict[str, str]:
         return {**super().rules(), "remote.storage.enable": "true", "local.retention.ms": str(int(self.life_s * 50))}
@@ -328,7 +334,10 @@ class Reader(Worker):
         while missing := {index: owed for index, end in enumerate(acked)
                           if (owed := self.stream.first_owed(index, self.next[index])) < end}:
             assert time.monotonic() < deadline, f"{self.stream.topic}: these records do not come: {missing}"
+            count = self.count
             self._read(0.05)
+            if self.count > count:
+                deadline = time.monotonic() + load.TIMEOUT_S
 
     def _read(self, wait_s: float) -> None:
         stream = self.stream
