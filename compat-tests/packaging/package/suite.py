@@ -52,6 +52,10 @@ def main() -> int:
         for text in (content(files, f"{DOCUMENTS}/copyright"), content(archive, f"{folder}/NOTICES")):
             missing = [words for words in NOTICED if words not in text.decode()]
             assert not missing, missing
+    with report.check("monitoring"):
+        for source in (ROOT / "docs/prometheus/alerts.yml", ROOT / "docs/grafana/dashboard.json"):
+            assert content(files, f"./usr/share/ottla/{source.name}") == source.read_bytes()
+            assert content(archive, f"{folder}/{source.name}") == source.read_bytes()
     with report.check("completion"):
         script = content(files, "./usr/share/bash-completion/completions/ottla")
         assert script == output(program, "completion", "bash") and b"--bootstrap-server" in script
