@@ -33,8 +33,10 @@ jobs:
       - name: Install the Rust that Cargo.toml names
         run: |
           version=$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)
-          rustup toolchain install "$version" --no-self-update
+          rustup toolchain install "$version" --component clippy,rustfmt --no-self-update
           rustup default "$version"
+      - name: Free disk space for the suites that write tens of gigabytes
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet /usr/local/.ghcup /opt/hostedtoolcache/CodeQL
       - uses: mamba-org/setup-micromamba@d7c9bd84e824b79d2af72a2d4196c7f4300d3476 # v3.0.0
         with:
           init-shell: none
@@ -45,14 +47,26 @@ jobs:
         if: matrix.part == 'fuzz'
         run: |
           rustup toolchain install nightly --profile minimal --no-self-update
-          targets=(compat-tests/fuzz/targets/*.rs)
-          scripts/fuzz --minutes $((5 * ${#targets[@]}))
+          mapfile -t targets < <(basename --suffix .rs compat-tests/fuzz/targets/*.rs)
+          scripts/fuzz --minutes $((5 * ${#targets[@]})) "${targets[@]}"
       - name: Run the suites at full size
         if: matrix.part != 'rust' && matrix.part != 'fuzz'
         # Some suites mount file systems and create network namespaces.
         run: |
           mapfile -t suites < <(compat-tests/run.py --list | awk -v part="$PART" 'NR % 10 == part { print $1 }')
+          [ ${#suites[@]} -gt 0 ]
           sudo --preserve-env env "PATH=$PATH" scripts/test --full "${suites[@]}"
+      - name: Collect the logs and the inputs that failed
+        if: failure()
+        run: |
+          sudo find /tmp ~/.cache/ottla -type f \( -path '/tmp/ottla-*.log' -o -path '*/ottla/fuzz/*/log' \
+            -o -path '*/ottla/fuzz/*/found/*' \) -print0 |
+            sudo tar --create --gzip --null --files-from - --file logs.tar.gz
+      - uses: actions/upload-artifact@v7
+        if: failure()
+        with:
+          name: logs-${{ matrix.part }}
+          path: logs.tar.gz
 
   advisories:
     runs-on: ubuntu-24.04
