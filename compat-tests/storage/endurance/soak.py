@@ -95,13 +95,15 @@ def settings(work: Path, scale: float) -> dict[str, str]:
     (work / "root.key").touch(0o600)
     (work / "root.key").write_text(ottla("encryption", "new-root-key"))
     timers_s = {"ottla.seal.delay.ms": 30, "ottla.reclaim.delay.max.ms": 60, "ottla.scrub.interval.ms": 30,
-                "ottla.tier.delete.delay.ms": 30, "ottla.tier.restore.point.interval.ms": 30, "log.roll.ms": 60,
+                "ottla.tier.restore.point.interval.ms": 30, "log.roll.ms": 60,
                 "ottla.tier.restore.point.retention.ms": 120,
                 "remote.log.manager.task.interval.ms": 10, "log.cleaner.delete.retention.ms": 60,
                 "connections.max.reauth.ms": 300}
     return {**{name: str(int(seconds * scale * 1000)) for name, seconds in timers_s.items()},
             "ottla.encryption.root.key": f"file:{work}/root.key", "ottla.encrypt": "true",
             "ottla.tier.url": f"file://{work}/bucket", "ottla.balance.enable": "true",
+            # A job waits for an upload that a kill has interrupted: 20 seconds, and then six times this delay.
+            "ottla.tier.delete.delay.ms": "5000",
             "ottla.tier.metadata.runs": "200", "producer.id.expiration.ms": "180000",
             "producer.id.expiration.check.interval.ms": "10000",
             "default.replication.factor": "3", "min.insync.replicas": "2", "auto.create.topics.enable": "false",
