@@ -14,7 +14,6 @@ from bench.load import GB, LEADERS_LIMIT_S, ROOM, need_room, numbered
 from bench.progress import say
 from bench.table import AGED
 from bench.workloads import Workload
-from harness.cluster import Cluster
 
 NODES = 3
 SETTINGS = {"broker.heartbeat.interval.ms": "2000", "broker.session.timeout.ms": "9000",
@@ -35,7 +34,7 @@ def measure(contestants, options, work, results):
         say(f"three nodes: {contestant.title}")
         folder = work / f"cluster-{contestant.name}"
         settings = {**contestant.settings, **SETTINGS, **(aged.SETTINGS if options.age else {})}
-        cluster = Cluster(folder, NODES, settings, contestant.target)
+        cluster = contestant.cluster(folder, NODES, settings)
         with cluster:
             trial = Trial(contestant.name, cluster, options, results)
             trial.loads(numbered(options))

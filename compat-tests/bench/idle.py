@@ -17,7 +17,6 @@ from bench.results import Results
 from bench.subject import Contestant
 from bench.table import AtMost, Row
 from harness.broker import Broker
-from harness.cluster import Cluster
 
 BUSY, FEW = "busy", 10
 CREATE_LIMIT_S = 300
@@ -34,7 +33,7 @@ def measure(contestants: list[Contestant], options: Namespace, work: Path, resul
     """`options`: many (partitions), seconds (of a round), rounds, warm_ups."""
     for contestant in contestants:
         folder = work / f"idle-{contestant.name}"
-        with Cluster(folder, cluster.NODES, {**contestant.settings, **cluster.SETTINGS}, contestant.target) as three:
+        with contestant.cluster(folder, cluster.NODES, {**contestant.settings, **cluster.SETTINGS}) as three:
             compare("replicated", three.nodes, options, results)
         shutil.rmtree(folder)
         subject = contestant.subject(work, "idle")

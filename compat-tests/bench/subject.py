@@ -18,6 +18,7 @@ from bench import wire
 from bench.progress import say
 from bench.settling import has_upkeep_left
 from harness.broker import START_LIMIT_S, Broker, Target, free_ports
+from harness.cluster import Cluster
 
 T = TypeVar("T")
 # What kafka-server-start.sh gives the JVM. Of two contradicting options the JVM takes the later.
@@ -42,6 +43,14 @@ class Contestant:
     def having(self, settings: dict[str, str]) -> "Contestant":
         """The same with more settings; those that it has already stay."""
         return replace(self, settings={**settings, **self.settings})
+
+    def cluster(self, work: Path, size: int, settings: dict[str, str]) -> Cluster:
+        """Nodes that do not run yet. Their JVMs get the options that Kafka ships with, not those of the test suites."""
+        cluster = Cluster(work, size, settings, self.target)
+        for node in cluster.nodes:
+            # This variable overrides the command line. It cannot contain the launcher's option -server.
+            node.env["_JAVA_OPTIONS"] = " ".join(option for option in KAFKA_JVM if option != "-server")
+        return cluster
 
     def subject(self, work, name, stores=None):
         """A broker with a data directory of its own, prepared to be spawned. `stores`: the keys of its TLS."""

@@ -2,9 +2,11 @@
 
 The load is open-loop: a latency counts from the time at which its request was due. A warm-up is left out. Disk traffic
 is what the kernel counts for the broker processes, which includes the writes that Kafka leaves to the page cache. On
-several nodes, each leads one topic, and every topic has a replica on each.
+several nodes, each leads one topic, and every topic has a replica on each. With `--sweep`, the warmed-up cluster then
+gets one rate after the other, until it cannot keep up.
 """
 
+import math
 import os
 import shutil
 import statistics
@@ -13,7 +15,7 @@ import time
 from argparse import Namespace
 from collections.abc import Sequence
 from contextlib import ExitStack, suppress
-from dataclasses import dataclass
+from dataclasses import dataclass, replace
 from pathlib import Path
 
 from bench import cluster, replay, wire
@@ -24,14 +26,18 @@ from bench.subject import Contestant
 from bench.table import AtLeastKafkas, AtMostKafkas, Row
 from bench.volume import Volume
 from harness.broker import Broker
-from harness.cluster import Cluster
 from harness.gauges import io_of, metrics, peak_memory_bytes
 
 RECORD_BYTES, BATCH_BYTES, CONNECTIONS = 1000, 16384, 12
-SETTINGS = {**cluster.SETTINGS, "log.retention.check.interval.ms": "5000", "log.initial.task.delay.ms": "5000"}
+# By default Kafka keeps the files of deleted segments for a minute, in which a sweep would fill the disk.
+SETTINGS = {**cluster.SETTINGS, "log.retention.check.interval.ms": "5000", "log.initial.task.delay.ms": "5000",
+            "log.segment.delete.delay.ms": "1000"}
 SAMPLE_S, TELL_SAMPLES = 2, 15
 # The load before each kill is of another length, because the start depends on what was not flushed.
 KILLS_AFTER_S = (2.0, 2.3, 2.6, 2.9, 3.2)
+# The rates of a sweep, as multiples of --rate. It ends when a cluster accepts less than a share of the offered rate.
+SWEEP_FACTORS, SATURATED_BELOW = (0.25, 0.5, 1, 2, 3, 4, 6, 8, 12, 16, 24, 32, 48, 64), 0.95
+STEP_WARM_UP_S, STEP_S = 2, 12
 ROWS = [
     Row("mb_per_s", "throughput", "MB/s", 1, AtLeastKafkas(0.99)),
     Row("p50_ms", "median latency", "ms", 1),
@@ -45,6 +51,8 @@ ROWS = [
     Row("index_percent", "index, of the stored bytes", "%", 3),
     Row("restart_s", "start after a kill, to the first accepted produce", "s", 2),
 ]
+STEP_ROWS = [Row("mb_per_s", "throughput", "MB/s"), Row("p50_ms", "median latency", "ms"),
+             Row("p99_ms", "p99 latency", "ms"), Row("consumed", "bytes consumed per byte produced", "", 2)]
 
 
 @dataclass(frozen=True)
@@ -59,33 +67,47 @@ class Stream:
 
 
 def measure(contestants: list[Contestant], options: Namespace, work: Path, results: Results) -> None:
-    """`options`: nodes, partitions, rate, retention, warm_up, duration, volume."""
+    """`options`: nodes, partitions, rate, retention, warm_up, duration, volume, sweep."""
     for size in options.nodes:
         for partitions in options.partitions:
             for contestant in contestants:
-                written = options.rate * (options.warm_up + options.duration)
+                written = math.inf if options.sweep else options.rate * (options.warm_up + options.duration)
                 need_room(work, size * min(written, 1.5 * max(options.retention) * len(options.retention)))
                 folder = work / "sustained"
-                nodes = Cluster(folder, size, {**SETTINGS, **contestant.settings}, contestant.target)
+                nodes = contestant.cluster(folder, size, {**SETTINGS, **contestant.settings})
                 for node in nodes.nodes if options.volume else []:
                     Volume().attach(node)
-                say(f"{contestant.title}: {title(size, partitions, options)}")
+                say(f"{contestant.title}: {title(size, partitions, options.rate, options)}")
                 with nodes:
-                    figures = play(nodes.nodes, create(nodes.nodes, partitions, options), options)
-                results.note(f"sustained-{size}-{partitions}", contestant.name, figures)
+                    group, streams = f"sustained-{size}-{partitions}", create(nodes.nodes, partitions, options)
+                    results.note(group, contestant.name, play(nodes.nodes, streams, options))
+                    if options.sweep:
+                        sweep(contestant, nodes.nodes, streams, options.rate, results.under(f"{group}."))
                 shutil.rmtree(folder)
                 os.sync()
 
 
 def rows(options: Namespace) -> list[Row]:
     """The lines of the table."""
-    return [row.under(f"sustained-{size}-{partitions}", title(size, partitions, options))
+    return [row.under(f"sustained-{size}-{partitions}", title(size, partitions, options.rate, options))
             for size in options.nodes for partitions in options.partitions for row in ROWS]
 
 
-def title(size: int, partitions: int, options: Namespace) -> str:
+def sweep_rows(options: Namespace, results: Results) -> list[Row]:
+    """The lines for the rates that the sweeps reached."""
+    lines = [row.under(f"sustained-{size}-{partitions}.at-{rate}", f"sweep, {title(size, partitions, rate, options)}")
+             for size in options.nodes for partitions in options.partitions for rate in sweep_rates(options.rate)
+             for row in STEP_ROWS]
+    return [row for row in lines if row.measure in results.samples]
+
+
+def sweep_rates(rate: int) -> list[int]:
+    return [int(rate * factor) for factor in SWEEP_FACTORS]
+
+
+def title(size: int, partitions: int, rate: int, options: Namespace) -> str:
     nodes = "one node" if size == 1 else f"{size} nodes"
-    return f"{options.rate / 1e6:g} MB/s, {partitions} partitions, {nodes}{', volume' if options.volume else ''}"
+    return f"{rate / 1e6:g} MB/s, {partitions} partitions, {nodes}{', volume' if options.volume else ''}"
 
 
 def create(nodes: Sequence[Broker], partitions: int, options: Namespace) -> list[Stream]:
@@ -108,17 +130,43 @@ def create(nodes: Sequence[Broker], partitions: int, options: Namespace) -> list
 
 def play(nodes: Sequence[Broker], streams: list[Stream], options: Namespace) -> dict[str, float]:
     """The warm-up, the measured time, and the kills of a single Ottla."""
+    figures = steady(nodes, streams, options.warm_up, options.duration)
+    if (records := nodes[0].data / "records").exists():
+        figures["index_percent"] = 100 * bytes_in(records / "rows") / bytes_in(records)
+        if len(nodes) == 1:
+            figures["restart_s"] = statistics.median(restart_s(nodes[0], streams, after) for after in KILLS_AFTER_S)
+    return figures
+
+
+def sweep(contestant: Contestant, nodes: Sequence[Broker], streams: list[Stream], rate: int, results: Results) -> None:
+    """Raises the rate until the cluster is saturated. A step is too short to include all deferred CPU and disk work."""
+    for offered in sweep_rates(rate):
+        try:
+            figures = steady(nodes, [replace(one, rate=offered // len(streams)) for one in streams],
+                             STEP_WARM_UP_S, STEP_S)
+        except RuntimeError as error:
+            results.remarks.append(f"{contestant.title} failed at {offered / 1e6:g} MB/s: "
+                                   + " ".join(str(error).split()))
+            results.add(f"at-{offered}.failed", contestant.name, 1)
+            return
+        results.note(f"at-{offered}", contestant.name, {row.measure: figures[row.measure] for row in STEP_ROWS})
+        if figures["mb_per_s"] * 1e6 < SATURATED_BELOW * offered:
+            return
+
+
+def steady(nodes: Sequence[Broker], streams: list[Stream], warm_up_s: int, duration_s: int) -> dict[str, float]:
+    """Produces and consumes at the rates of the streams."""
     with ExitStack() as running:
-        tails = [running.enter_context(start_tail(one, options.warm_up + options.duration)) for one in streams]
+        tails = [running.enter_context(start_tail(one, warm_up_s + duration_s)) for one in streams]
         for tail in tails:
             running.callback(tail.kill)
-        warm_up, _ = load(nodes, streams, options.warm_up)
+        warm_up, _ = load(nodes, streams, warm_up_s)
         before = counters(nodes)
-        reports, disk_bytes = load(nodes, streams, options.duration)
+        reports, disk_bytes = load(nodes, streams, duration_s)
         cpu_s, read, written = (now - then for now, then in zip(counters(nodes), before, strict=True))
         consumed = sum(replay.wait(tail, 0, 0)["bytes"] for tail in tails)
     produced = sum(report["bytes"] for report in reports)
-    figures = {
+    return {
         "mb_per_s": sum(report["mb_per_s"] for report in reports),
         "p50_ms": max(report["p50_ms"] for report in reports),
         "p99_ms": max(report["p99_ms"] for report in reports),
@@ -129,11 +177,6 @@ def play(nodes: Sequence[Broker], streams: list[Stream], options: Namespace) -> 
         "memory_mb": max(map(peak_memory_bytes, nodes)) / 1e6,
         "disk_mb": disk_bytes / 1e6,
     }
-    if (records := nodes[0].data / "records").exists():
-        figures["index_percent"] = 100 * bytes_in(records / "rows") / bytes_in(records)
-        if len(nodes) == 1:
-            figures["restart_s"] = statistics.median(restart_s(nodes[0], streams, after) for after in KILLS_AFTER_S)
-    return figures
 
 
 def start_tail(stream: Stream, seconds: int) -> "subprocess.Popen[bytes]":

@@ -415,7 +415,9 @@ fn produce_to(broker: &str, options: &Options) -> Outcome<String> {
         let line = line(options, number)?;
         let peer = Peer::connect(broker)?;
         let (left, done) = (left.clone(), done.clone());
-        Ok(move |start: Instant| produce_line(peer, line, window, rate / connections, &left, &done, start))
+        // At a fixed rate the connections take turns. Requests that arrive together would share one sync.
+        let turn = Duration::from_nanos((line.value_bytes * number * 1_000_000_000).checked_div(rate).unwrap_or(0));
+        Ok(move |start: Instant| produce_line(peer, line, window, rate / connections, &left, &done, start + turn))
     })?;
     Ok(run.report(done.load(Ordering::Relaxed)))
 }
