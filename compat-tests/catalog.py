@@ -222,10 +222,11 @@ SUITES = [
     Suite("coordinators", "the coordinators' records, expressions and limits against Kafka's own code",
           suites.coordinators, covers="src/coordinator"),
     # Packaging and the test runner
-    Suite("runner", "the rules of run.py and scripts/test, and this catalog",
+    Suite("runner", "the rules of run.py and scripts/test, this catalog, and the generated benchmark page",
           pytest_folder("runner"),
           covers="compat-tests/run.py compat-tests/catalog.py compat-tests/suites.py compat-tests/harness "
-                 "scripts/test scripts/lib.sh scripts/build-commit",
+                 "scripts/test scripts/lib.sh scripts/build-commit compat-tests/bench/page docs/BENCHMARKS.md "
+                 "docs/benchmarks README.md",
           plain=True),
     Suite("image", "what the container image starts with, in a scratch root; takes root",
           suites.image, covers="docker"),

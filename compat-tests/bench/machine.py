@@ -44,6 +44,17 @@ def stolen_s() -> float:
     return int(ticks) / os.sysconf("SC_CLK_TCK")
 
 
+def busy_share(seconds: float) -> float:
+    """The share of all cores' time that is not idle, measured over the given time."""
+    def ticks() -> list[int]:
+        return [int(word) for word in Path("/proc/stat").read_text().split()[1:9]]
+
+    before = ticks()
+    time.sleep(seconds)
+    spent = [now - then for now, then in zip(ticks(), before, strict=True)]
+    return 1 - spent[3] / sum(spent)
+
+
 def file_system(folder):
     """The kind of file system that a folder is on."""
     path = os.path.realpath(folder)
