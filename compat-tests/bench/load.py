@@ -85,7 +85,7 @@ def measure_floor(subject: Subject, workload: Workload, records: int, results: R
     os.sync()
     stolen = machine.stolen_s()
     run = replay.floor(subject, workload, records)
-    figures = {**run.latencies_ms, "stolen": stolen_percent(stolen, run.seconds)}
+    figures = {**run.latencies_ms, "stolen": machine.stolen_percent(stolen, run.seconds)}
     say(f"minimal program: {figures}")
     for name, value in figures.items():
         results.add(f"{workload.name}.floor_{name}", "ottla", value)
@@ -98,11 +98,6 @@ def measure_ceilings(subject: Subject, workload: Workload, records: int, results
         rate = records * workload.record_bytes / 1e6 / replay.ceiling(subject, workload, records, syncs).seconds
         say(f"minimal server that {'syncs' if syncs else 'only answers'}: {rate:.0f} MB/s")
         results.add(f"{workload.name}.{name}_mb_per_s", "ottla", rate)
-
-
-def stolen_percent(before_s: float, seconds: float) -> float:
-    """The share of a run for which the hypervisor held the cores. Above 1 %, it decides the 99th percentile."""
-    return 100 * (machine.stolen_s() - before_s) / (seconds * (os.cpu_count() or 1))
 
 
 class Turn:
@@ -140,7 +135,7 @@ class Turn:
         rate = self.gb * 1000 / run.seconds
         figures = {"cpu": cpu, "mb_per_s": rate, "wall": run.seconds / self.gb, **run.latencies_ms}
         if self.workload.floor and run.latencies_ms:
-            figures["stolen"] = stolen_percent(stolen, run.seconds)
+            figures["stolen"] = machine.stolen_percent(stolen, run.seconds)
         for name, value in figures.items():
             self.results.add(f"{self.prefix}.{verb}_{name}", subject.name, value)
         say(f"{label} {subject.name}: {verb} {cpu:.3f} CPU s/GB, {rate:.0f} MB/s {run.latencies_ms or ''}")

@@ -44,6 +44,11 @@ def stolen_s() -> float:
     return int(ticks) / os.sysconf("SC_CLK_TCK")
 
 
+def stolen_percent(before_s: float, seconds: float) -> float:
+    """The share of a run for which the hypervisor held the cores. Above 1 %, it decides the 99th percentile."""
+    return 100 * (stolen_s() - before_s) / (seconds * (os.cpu_count() or 1))
+
+
 def busy_share(seconds: float) -> float:
     """The share of all cores' time that is not idle, measured over the given time."""
     def ticks() -> list[int]:

@@ -97,13 +97,13 @@ def run(section: Section, binary: Path) -> text.Run:
             process.terminate()  # on SIGTERM it stops its brokers
     if process.returncode != 0:
         raise RuntimeError(f"scripts/bench {section.arguments} failed; continue with scripts/bench --page resume")
-    stolen = (machine.stolen_s() - stolen_s) / (time.monotonic() - began) / (os.cpu_count() or 1)
+    stolen = machine.stolen_percent(stolen_s, time.monotonic() - began)
     results = json.loads(output.read_text())
     samples = {measure: {name: [round(value, 3) for value in values] for name, values in brokers.items()}
                for measure, brokers in results["samples"].items() if "warm-up" not in measure}
     if missing := [line.measure for line in section.lines if not is_complete(line, samples)]:
         raise RuntimeError(f"scripts/bench {section.arguments} could not measure: {', '.join(missing)}")
-    return text.Run(arguments=section.arguments, date=time.strftime("%Y-%m-%d"), stolen_percent=round(100 * stolen, 1),
+    return text.Run(arguments=section.arguments, date=time.strftime("%Y-%m-%d"), stolen_percent=round(stolen, 1),
                     remarks=results["remarks"], samples=samples)
 
 
