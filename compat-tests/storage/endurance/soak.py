@@ -73,7 +73,7 @@ def main() -> int:
                 if scale == 1:
                     assert count >= REPEATS_MIN and late >= LATE_REPEATS_MIN, repeats
                 elif "merging" not in name:  # in a short run, too little accumulates for a merge
-                    assert count, repeats
+                    assert count >= max(1, REPEATS_MIN * scale), repeats
         for name, allowance in FLAT.items():
             with report.check(f"flat-{name}"):
                 if scale < 1:
