@@ -4,6 +4,7 @@ import os
 import shutil
 import subprocess
 import threading
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 
@@ -14,6 +15,8 @@ from harness.web import Site
 
 PAGES = ("/", "/topics", "/topics/by-time", "/groups", "/schemas")
 ROOT_KEY_ROUNDS = 5
+# Jobs yield the disk to producers, so on a busy machine they take minutes.
+JOB_LIMIT_S = 900
 
 
 def ottla(*words: str) -> str:
@@ -24,11 +27,15 @@ def ottla(*words: str) -> str:
 
 
 class Chores(Worker):
-    """Each step is a round in which every feature is used. No round runs while `lock` is held."""
+    """Each step is a round in which every feature is used. No round runs while `lock` is held.
+
+    `retirement_s` is how long the latest re-encryption of the largest topic took.
+    """
 
     def __init__(self, site: Site, source: Site, pause_s: float) -> None:
         super().__init__()
         self.site, self.pause_s, self.rounds, self.lock = site, pause_s, 0, threading.Lock()
+        self.retirement_s = 0.0
         site.ottla("policies", "create", "scratch", "--topics", "scratch-.*", "--partitions", "..8")
         site.ottla("configs", "set", "--default-user", "producer_byte_rate=100000000")
         site.ottla("topics", "create", "people", "--config", "cleanup.policy=compact")
@@ -49,6 +56,13 @@ class Chores(Worker):
             self._back_up()
             self.rounds += 1
         self.stopping.wait(self.pause_s)
+
+    def stop(self) -> None:
+        """Waits for the current round, whose jobs may take longer than other workers are given to stop."""
+        self.stopping.set()
+        with self.lock:
+            pass
+        super().stop()
 
     def await_healthy(self) -> None:
         """Waits until `ottla status` finds no problem."""
@@ -92,13 +106,19 @@ class Chores(Worker):
         if self.rounds % ROOT_KEY_ROUNDS == 0:
             keys = site.work / "root.key"
             keys.write_text(ottla("encryption", "new-root-key") + keys.read_text())
-            site.ottla("encryption", "rotate-root")
-        site.ottla("encryption", "rotate", "by-time")
-        site.ottla("encryption", "retire", ("by-time", "tiered", "compacted")[self.rounds % 3], "--yes")
+            self._run_job("encryption", "rotate-root")
+        self._run_job("encryption", "rotate", "by-time")
+        topic, began = ("by-time", "tiered", "compacted")[self.rounds % 3], time.monotonic()
+        self._run_job("encryption", "retire", topic, "--yes")
+        if topic == "by-time":
+            self.retirement_s = time.monotonic() - began
         site.ottla("produce", "people", "--key-separator", ":", given=b"stays:1\nleaves:2\n")
-        site.ottla("erase", "people", "--key", "leaves", "--receipt", receipt, "--yes")
+        self._run_job("erase", "people", "--key", "leaves", "--receipt", receipt, "--yes")
         os.unlink(receipt)
         assert set(site.ottla("consume", "people", "--until", "end").split()) == {"1"}
+
+    def _run_job(self, *words: str) -> None:
+        self.site.ottla(*words, limit_s=JOB_LIMIT_S)
 
     def _back_up(self) -> None:
         backup = self.site.work / "backup"

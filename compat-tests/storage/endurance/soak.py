@@ -41,7 +41,8 @@ from harness.web import Site
 FULL_LENGTH_S, LIFE_S, RESTART_S, SAMPLE_S = 1800, 180, 300, 30
 FLAT = {"memory": Allowance("MB", MEDIAN, 1.1, 8), "descriptors": Allowance("descriptors", MEDIAN, 1.05, 5),
         "metadata": Allowance("MB", MEDIAN, 1.1, 0.5), "disk": Allowance("MB", MEDIAN, 1.1, 15),
-        "tier-objects": Allowance("objects", MEDIAN, 1.2, 20), "p99": Allowance("ms", LOWER_QUARTILE, 1.5, 2)}
+        "tier-objects": Allowance("objects", MEDIAN, 1.2, 20), "p99": Allowance("ms", LOWER_QUARTILE, 1.5, 2),
+        "retirement": Allowance("s", LOWER_QUARTILE, 2, 10)}
 # In a run of full length, each kind of background work must be seen so often, and so often in the last third.
 REPEATS_MIN, LATE_REPEATS_MIN = 10, 2
 # The clients' user. It is not a super user, so its ACLs are evaluated.
@@ -178,7 +179,7 @@ class Soak:
         objects = sum(metrics(it).get("ottla_tier_objects", 0) for it in self.site.nodes)
         now = {"memory": node.memory_bytes() / 1e6, "descriptors": len(os.listdir(f"/proc/{node.pid}/fd")),
                "metadata": bytes_in(node.data / "metadata") / 1e6, "disk": node.disk_bytes() / 1e6,
-               "tier-objects": objects}
+               "tier-objects": objects, "retirement": self.chores.retirement_s}
         if len(latencies_ms) > 1:
             now["p99"] = statistics.quantiles(latencies_ms, n=100, method="inclusive")[-1]
         for name, value in now.items():
