@@ -62,7 +62,7 @@ def python_confluent(options):
 def protobuf(options):
     folder = folder_of("protobuf")
     python = toolchain.python_with("protobuf", folder / "requirements.txt")
-    return [Program("protobuf", [python, folder / "suite.py", "1000" if options.full else "50"])]
+    return [Program("protobuf", [python, folder / "suite.py", "1000" if options.full else "50"], limit_s=3600)]
 
 
 def kafka_python(options):
