@@ -128,7 +128,7 @@ SUITES = [
     Suite("http-limits", "HTTP work and client state within the memory limit; tenants, logins, forged input, proxies",
           pytest_folder("http-limits"),
           covers="src/web src/rest src/registry src/tools/redrive src/base/memory src/api/new_state.rs",
-          plain=True, short=Part(cases="pool login forged audited denied fields proxy http_1_0 limited")),
+          plain=True, short=Part(cases="pool login forged audited denied fields proxy http_1_0 limited has_a_row")),
     Suite("dev", "`ottla dev`: its services, kept data, seeds, and a real client under each of its faults",
           pytest_folder("dev", "suite.py daily_cases.py"), covers="src/dev src/tools/seed src/cli/dev.rs", plain=True,
           short=Part(cases="services seed_twice")),

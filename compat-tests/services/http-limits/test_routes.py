@@ -78,6 +78,7 @@ BODIES = {
         "role": "roles/assign roles/delete roles/new roles/unassign",
         "name": "new-topic topics/{}/delete users/delete users/new users/password",
         "partitions": "topics/{}/add-partitions topics/{}/delete-records", "value": "topics/{}/settings/{}",
+        "schema": "schemas/edit", "level": "schemas/compatibility", "version": "schemas/delete",
     }.items() for path in paths.split()},
     "console POST /topics/{}/records/new": form("value", 32 * MIB),
     "console POST /login": form("username", 64 << 10),
