@@ -14,7 +14,7 @@ import subprocess
 import time
 from argparse import Namespace
 from collections.abc import Sequence
-from contextlib import ExitStack, suppress
+from contextlib import ExitStack
 from dataclasses import dataclass, replace
 from pathlib import Path
 
@@ -25,7 +25,7 @@ from bench.results import Results
 from bench.subject import Contestant
 from bench.table import AtLeastKafkas, AtMostKafkas, Row
 from bench.volume import Volume
-from harness.broker import Broker
+from harness.broker import Broker, bytes_in
 from harness.gauges import io_of, metrics, peak_memory_bytes
 
 RECORD_BYTES, BATCH_BYTES, CONNECTIONS = 1000, 16384, 12
@@ -223,13 +223,3 @@ def counters(nodes: Sequence[Broker]) -> tuple[float, float, float]:
     disks = [io_of(node) for node in nodes]
     return (sum(node.cpu_s() for node in nodes), sum(disk["read_bytes"] for disk in disks),
             sum(disk["write_bytes"] for disk in disks))
-
-
-def bytes_in(folder: Path) -> int:
-    """The space that the files below a folder take, while some are being deleted."""
-    total = 0
-    for parent, _, names in os.walk(folder):
-        for name in names:
-            with suppress(FileNotFoundError):
-                total += os.stat(Path(parent, name)).st_blocks * 512
-    return total

@@ -36,6 +36,18 @@ CHANCE = random.SystemRandom()
 _running = set()
 
 
+def bytes_in(folder: Path) -> int:
+    """The space allocated to the files below a folder."""
+    total = 0
+    for parent, _, names in os.walk(folder):
+        for name in names:
+            try:
+                total += os.lstat(os.path.join(parent, name)).st_blocks * 512
+            except FileNotFoundError:
+                pass  # deleted since the listing
+    return total
+
+
 def _kill_what_is_left():
     for process in list(_running):
         if process.poll() is None:
@@ -245,14 +257,7 @@ class Broker:
 
     def disk_bytes(self):
         """What the data directory occupies, in allocated blocks."""
-        total = 0
-        for folder, _, files in os.walk(self.data):
-            for name in files:
-                try:
-                    total += os.lstat(os.path.join(folder, name)).st_blocks * 512
-                except FileNotFoundError:
-                    pass  # removed between the listing and the look
-        return total
+        return bytes_in(self.data)
 
     def log_tail(self, lines=40):
         """The last lines of the broker's log, for an error message."""

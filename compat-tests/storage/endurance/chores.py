@@ -32,6 +32,8 @@ class Chores(Worker):
     `retirement_s` is how long the latest re-encryption of the largest topic took.
     """
 
+    step_limit_s = 4 * JOB_LIMIT_S  # a round runs up to four jobs
+
     def __init__(self, site: Site, source: Site, pause_s: float) -> None:
         super().__init__()
         self.site, self.pause_s, self.rounds, self.lock = site, pause_s, 0, threading.Lock()
@@ -56,13 +58,6 @@ class Chores(Worker):
             self._back_up()
             self.rounds += 1
         self.stopping.wait(self.pause_s)
-
-    def stop(self) -> None:
-        """Waits for the current round, whose jobs may take longer than other workers are given to stop."""
-        self.stopping.set()
-        with self.lock:
-            pass
-        super().stop()
 
     def await_healthy(self) -> None:
         """Waits until `ottla status` finds no problem."""

@@ -40,7 +40,7 @@ from harness.web import Site
 # How long records are kept, and the pauses between restarts and samples. A shorter run shortens them alike.
 FULL_LENGTH_S, LIFE_S, RESTART_S, SAMPLE_S = 1800, 180, 300, 30
 FLAT = {"memory": Allowance("MB", MEDIAN, 1.1, 8), "descriptors": Allowance("descriptors", MEDIAN, 1.05, 5),
-        "metadata": Allowance("MB", MEDIAN, 1.1, 0.5), "disk": Allowance("MB", MEDIAN, 1.1, 15),
+        "metadata": Allowance("MB", MEDIAN, 1.1, 0.25), "disk": Allowance("MB", MEDIAN, 1.1, 15),
         "tier-objects": Allowance("objects", MEDIAN, 1.2, 20), "p99": Allowance("ms", LOWER_QUARTILE, 1.5, 2),
         "retirement": Allowance("s", LOWER_QUARTILE, 2, 10)}
 # In a run of full length, each kind of background work must be seen so often, and so often in the last third.
@@ -178,7 +178,7 @@ class Soak:
         node, (latencies_ms, self.probe.latencies_ms) = self.site.node(1), (self.probe.latencies_ms, [])
         objects = sum(metrics(it).get("ottla_tier_objects", 0) for it in self.site.nodes)
         now = {"memory": node.memory_bytes() / 1e6, "descriptors": len(os.listdir(f"/proc/{node.pid}/fd")),
-               "metadata": bytes_in(node.data / "metadata") / 1e6, "disk": node.disk_bytes() / 1e6,
+               "metadata": metadata_bytes(node.data) / 1e6, "disk": node.disk_bytes() / 1e6,
                "tier-objects": objects, "retirement": self.chores.retirement_s}
         if len(latencies_ms) > 1:
             now["p99"] = statistics.quantiles(latencies_ms, n=100, method="inclusive")[-1]
@@ -188,11 +188,15 @@ class Soak:
         log(f"{passed_s:.0f} s: " + ", ".join(f"{name} {value:.1f}" for name, value in now.items()))
 
 
-def bytes_in(folder: Path) -> int:
+def metadata_bytes(data: Path) -> int:
+    """The length of the metadata store's files. Allocated space would hide growth, because RocksDB preallocates.
+
+    RocksDB's diagnostic log is excluded: it takes hours to reach its limit of four files of 1 MiB.
+    """
     total = 0
-    for file in folder.rglob("*"):
+    for file in (data / "metadata").iterdir():
         try:
-            total += file.stat().st_size
+            total += 0 if file.name.startswith("LOG") else file.stat().st_size
         except FileNotFoundError:
             continue  # deleted since the listing
     return total

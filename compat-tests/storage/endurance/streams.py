@@ -31,6 +31,8 @@ Access = dict[str, Any]
 class Worker:
     """A thread that repeats `step` until it is stopped. `check` raises what has ended it."""
 
+    step_limit_s: float = 2 * load.TIMEOUT_S
+
     def __init__(self) -> None:
         self.stopping = threading.Event()
         self.failure: Exception | None = None
@@ -55,7 +57,7 @@ class Worker:
     def stop(self) -> None:
         """Ends the thread."""
         self.stopping.set()
-        self.thread.join(2 * load.TIMEOUT_S)
+        self.thread.join(self.step_limit_s)
         self.check()
         assert not self.thread.is_alive(), f"{type(self).__name__} does not end"
 
