@@ -213,6 +213,10 @@ class Site:
         """`web` for the schema registry."""
         return self.web("registry", node, user, login)
 
+    def await_registry(self) -> None:
+        """Waits until the registry of node 1 has loaded its topic."""
+        until("the registry to load", lambda: self.registry().get("/subjects").status == 200)
+
     def rest(self, node: int = 1, user: str | None = "admin", login: str = "basic") -> Web:
         """`web` for the REST proxy."""
         return self.web("rest", node, user, login)

@@ -79,7 +79,7 @@ def clusters(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Clusters]:
             with Site(work, settings=settings) as site:
                 assert dev.stdout
                 clusters = Clusters(site, json.loads(dev.stdout.readline()))
-                until("the registry", lambda: site.registry().get("/subjects").status == 200)
+                site.await_registry()
                 clusters.prepare(SETUP)
                 assert clusters.run("produce small -f long")[0] == 1, "a rejected request for `refusals`"
                 data_incidents.hanging_transaction(site, "hanging", "blocked")

@@ -71,7 +71,7 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
     with Site(tmp_path_factory.mktemp("tree"), settings={"offsets.topic.num.partitions": "1"}) as site:
         site.ottla("produce", "t", "--key", "k", given=b"v")
         assert _run(site, ["backup", "backup", "--data-dir", str(site.node().data)])[0] == 0
-        until("the registry", lambda: site.registry().get("/subjects").status == 200)
+        site.await_registry()
         (site.work / "s.avsc").write_text('"string"')
         yield site
 

@@ -164,6 +164,6 @@ def test_schema_metadata_is_counted_and_loads_within_the_limit(tmp_path: Path) -
         site.node().settings.update(SMALL_NODE)
         site.node().start()
         with within_limit(site):
-            until("the registry to load", lambda: site.registry().get("/subjects").status == 200)
+            site.await_registry()
             assert site.registry().get("/subjects/s/versions/40").ok()["metadata"]["tags"] == tags
             site.registry().post("/subjects/s/versions", {"schema": '"long"'}).refused(42205, "ottla.memory.bytes")

@@ -15,7 +15,7 @@ import pytest
 from confluent_kafka import Producer
 from tenants import FORM, JSON_RECORDS, MIB, SMALL_NODE, V2, create, within_limit, write
 
-from harness.waiting import LIMIT_S, until
+from harness.waiting import LIMIT_S
 from harness.web import Site
 
 ROOT = Path(__file__).resolve().parents[3]
@@ -204,7 +204,7 @@ def test_largest_inputs_on_a_small_node(tmp_path: Path, service: str) -> None:
         assert site.node().stop() == 0
         site.node().start()
         with within_limit(site):
-            until("the registry", lambda: site.registry().get("/subjects").status == 200)
+            site.await_registry()
             write(site, "steady", [b"v"])
 
 
