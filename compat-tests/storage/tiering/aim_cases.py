@@ -70,7 +70,8 @@ def test_reading_speed(work: Path, report: Report) -> None:
         for place in ("disk", "tier"):
             if place == "tier":
                 bed.alter("t", {**TIERED, "segment.ms": "5000"})
-                until("all is in the tier", lambda: bed.offset("t", EARLIEST_LOCAL) > count * 0.99)
+                # Uploads yield the disk to other work, so on a busy machine they take minutes.
+                until("all is in the tier", lambda: bed.offset("t", EARLIEST_LOCAL) > count * 0.99, limit_s=900)
                 bed.restart()
                 # A virtual machine that returns the old process's memory to its host stalls the disk meanwhile.
                 report.figure("producer-p99-after-restart", round(read_beside_a_producer(bed, None)[1], 1), "ms")
