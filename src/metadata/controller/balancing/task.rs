@@ -37,7 +37,7 @@ pub async fn run(tasks: ControllerTasks) {
     loop {
         let Ok(epoch) = active.wait_for(Option::is_some).await.map(|epoch| *epoch) else { return };
         let now = tasks.env().now();
-        let mut balancer = ReplicaBalancer { tasks: &tasks, queue: None, paused: None, last_move: now };
+        let mut balancer = ReplicaBalancer { tasks: &tasks, queue: None, paused: None, last_move: now, last_end: now };
         while *active.borrow() == epoch {
             let image = images.borrow_and_update().clone();
             if let Err(refused) = balancer.look(&image).await {
@@ -68,6 +68,8 @@ struct ReplicaBalancer<'a> {
     /// Since when this controller knows of the pause.
     paused: Option<Instant>,
     last_move: Instant,
+    /// When a move was last seen to end.
+    last_end: Instant,
 }
 
 impl ReplicaBalancer<'_> {
@@ -97,7 +99,10 @@ impl ReplicaBalancer<'_> {
         if forgets && are_kept {
             self.last_move = now;
         }
-        let image = tasks.published.image();
+        let (before, image) = (image, tasks.published.image());
+        if has_move_ended(before, &image) {
+            self.last_end = tasks.env().now();
+        }
         if is_new_request || goals.is_empty() || !are_kept || seen.resting(&image, (&goals, &policy), now).is_some() {
             self.queue = None;
             return Ok(());
@@ -105,7 +110,8 @@ impl ReplicaBalancer<'_> {
         let stalled = seen.stalled(&policy, now);
         let queue = match self.queue.take().filter(|queue| queue.is_current(&image, &goals, now)) {
             Some(queue) => queue,
-            None if own_moves(&image).is_empty() && seen.is_outdated(&image, self.last_move, now) => return Ok(()),
+            // A plan reserves space only for moves in progress. It learns of a finished one from the next report.
+            None if seen.is_outdated(&image, self.last_end, now) => return Ok(()),
             None => self.plan(&image, goals, seen.usage).await,
         };
         self.queue = self.go_on(&image, queue, policy, &stalled).await?;
@@ -183,6 +189,13 @@ impl MoveQueue {
         waiting.into_iter().rev().for_each(|planned| self.moves.push_front(planned));
         next
     }
+}
+
+/// True if one of the moves noted in `before` is no longer in progress in `after`.
+pub(super) fn has_move_ended(before: &ClusterImage, after: &ClusterImage) -> bool {
+    own_moves(before).into_iter().any(|(topic, index, _)| {
+        !after.topics.by_id(topic).and_then(|it| it.partition(index)).is_some_and(|it| it.is_reassigning())
+    })
 }
 
 /// True if work that has ended has left notes that [`KeepNotes`] deletes at once.

@@ -11,6 +11,7 @@ use super::planner::{Hindrance, MovePlan, PlannedMove, plan};
 use super::presence::Presences;
 use super::requests::{BalancePolicy, Goals, run_factor};
 use super::steps::{EndRun, KeepNotes, StartMoves};
+use super::task::has_move_ended;
 use super::usage::{BrokerUsage, ClusterUsage};
 use crate::controller::placement::place_in;
 use crate::controller::reassignments::{ReassignPartitions, Reassignment};
@@ -143,14 +144,20 @@ impl MadeUpCluster {
 
     /// The replicas that are being added catch up.
     fn catch_up(&mut self) {
+        self.catch_up_where(|_| true);
+        self.keep_notes();
+    }
+
+    /// The same for the partitions with these indexes, before the balancer has noticed it.
+    fn catch_up_where(&mut self, is_meant: impl Fn(i32) -> bool) {
         let mut round = Round::new(self.image.clone(), Rules::plain());
-        for ((topic, index), _) in self.partitions().into_iter().filter(|(_, it)| it.is_reassigning()) {
+        let moving = self.partitions().into_iter().filter(|((_, index), it)| it.is_reassigning() && is_meant(*index));
+        for ((topic, index), _) in moving {
             let mut plan = round.plan(topic, index).unwrap();
             plan.isr.clone_from(&plan.replicas);
             round.accept(Vec::from_iter(plan.decide(&self.image.brokers)));
         }
         self.image = round.image().clone();
-        self.keep_notes();
     }
 
     fn partitions(&self) -> BTreeMap<(TopicId, i32), PartitionRegistration> {
@@ -305,6 +312,22 @@ fn moves_wait_for_a_broker_until_it_is_gone() {
     assert_eq!(plan(&cluster.image, &goals, &cluster.usage).outcome[&BrokerId(2)], (0, 0));
     cluster.fence(2, false);
     assert!(presences.observe(&cluster.image, start), "its leaderships return");
+}
+
+#[test]
+fn the_end_of_a_move_is_noticed_while_another_is_in_progress() {
+    let mut cluster = MadeUpCluster::with("--").topic("2 2");
+    cluster.order(DRAIN_BROKERS, "2");
+    assert_eq!(cluster.start(2).map(|started| started.len()), Some(2));
+    let started = cluster.image.clone();
+    assert!(!has_move_ended(&started, &cluster.image));
+
+    cluster.catch_up_where(|index| index == 0);
+    assert!(has_move_ended(&started, &cluster.image), "before its note is deleted");
+    cluster.keep_notes();
+    assert!(has_move_ended(&started, &cluster.image), "after its note is deleted");
+    assert_eq!(own_moves(&cluster.image).len(), 1);
+    assert!(!has_move_ended(&cluster.image, &cluster.image), "an end counts once");
 }
 
 #[test]
