@@ -10,7 +10,10 @@ LOWER_QUARTILE, MEDIAN = 0, 1
 
 
 class Allowance(NamedTuple):
-    """The last third of a run may lie above the middle third by a factor and an amount."""
+    """The last third of a run may lie above the middle third by a factor and an amount.
+
+    Linear growth from zero gives a ratio of only 1.67 (medians) or 1.8 (lower quartiles): keep the factor below that.
+    """
 
     unit: str
     quartile: int

@@ -42,7 +42,7 @@ FULL_LENGTH_S, LIFE_S, RESTART_S, SAMPLE_S = 1800, 180, 300, 30
 FLAT = {"memory": Allowance("MB", MEDIAN, 1.1, 8), "descriptors": Allowance("descriptors", MEDIAN, 1.05, 5),
         "metadata": Allowance("MB", MEDIAN, 1.1, 0.25), "disk": Allowance("MB", MEDIAN, 1.1, 15),
         "tier-objects": Allowance("objects", MEDIAN, 1.2, 20), "p99": Allowance("ms", LOWER_QUARTILE, 1.5, 2),
-        "retirement": Allowance("s", LOWER_QUARTILE, 2, 10)}
+        "retirement": Allowance("s", LOWER_QUARTILE, 1.25, 5)}
 # In a run of full length, each kind of background work must be seen so often, and so often in the last third.
 REPEATS_MIN, LATE_REPEATS_MIN = 10, 2
 # The clients' user. It is not a super user, so its ACLs are evaluated.
