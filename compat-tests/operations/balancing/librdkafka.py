@@ -9,7 +9,9 @@ import itertools
 import json
 import sys
 import threading
+from collections import defaultdict
 from collections.abc import Callable
+from contextlib import closing
 from functools import partial
 
 from confluent_kafka import Consumer, KafkaError, Message, Producer, TopicPartition
@@ -77,7 +79,12 @@ def transact() -> None:
 
 def consume() -> None:
     """Reads committed records and commits its offsets by itself; both are defaults."""
+    commits: defaultdict[tuple[str, int], list[int]] = defaultdict(list)
+
     def committed(error: KafkaError | None, partitions: list[TopicPartition]) -> None:
+        for partition in partitions:
+            if not error and partition.offset >= 0:
+                commits[partition.topic, partition.partition].append(partition.offset)
         for failure in [error, *(partition.error for partition in partitions)]:
             if failure and failure.code() != KafkaError._NO_OFFSET:  # nothing was read since the last commit
                 say(f"error commit: {failure}")
@@ -89,6 +96,10 @@ def consume() -> None:
         for message in consumer.consume(1000, 0.2):
             say(f"error consumer: {message.error()}" if message.error() else f"read {line_of(message)}")
     consumer.close()
+    # After a coordinator change, librdkafka can retry an automatic commit later than the final one, overwriting it.
+    if rewound := [TopicPartition(*at, max(offsets)) for at, offsets in commits.items() if offsets[-1] < max(offsets)]:
+        with closing(Consumer({**SETTINGS, "group.id": "librdkafka"})) as again:
+            again.commit(offsets=rewound, asynchronous=False)
 
 
 def on_error(error: KafkaError) -> None:
