@@ -22,7 +22,7 @@ pub(super) struct DumpArgs {
     #[arg(required = true, value_name = "DATA_DIR")]
     directories: Vec<PathBuf>,
 
-    /// Print only this topic.
+    /// Print only the topic with this name or ID. A node without the controller role knows only IDs.
     #[arg(long)]
     topic: Option<String>,
 

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use serde_json::{Value, json};
 
 use super::directory::{self, Names};
-use ottla_base::ids::{Offset, internal_topics};
+use ottla_base::ids::{Offset, TopicId, internal_topics};
 use ottla_config::{SettingRow, broker_row};
 use ottla_coordinator::GroupRecord;
 use ottla_coordinator::transaction::TransactionRecord;
@@ -25,7 +25,7 @@ use ottla_storage::state::LogState;
 /// What to print.
 pub struct DumpRequest {
     pub directories: Vec<PathBuf>,
-    /// Only this topic.
+    /// Only the topic with this name or ID.
     pub topic: Option<String>,
     /// Only this partition of each topic.
     pub partition: Option<i32>,
@@ -66,6 +66,15 @@ pub fn dump_with_keys(
         return Ok(());
     }
     let names = Names(Arc::new(stored.map(|stored| stored.image).unwrap_or_default()));
+    if let Some(topic) = &request.topic
+        && names.0.cluster_id.is_none()
+        && TopicId::parse(topic).is_none()
+    {
+        return Err(format!(
+            "cannot find topic {topic:?} by name: these directories contain no cluster metadata, which only \
+             controllers store. Specify the topic ID, as `ottla topics --describe` prints it, with --topic"
+        ));
+    }
     for (path, ring) in paths.iter().zip(rings).filter(|(path, _)| path.join("records").is_dir()) {
         dump.ring = ring;
         dump.directory(path, &names).map_err(|failure| format!("{}: {}", path.display(), failure.0))?;
@@ -105,7 +114,9 @@ impl Dump<'_> {
             }
             true
         })?;
-        logs.retain(|log| self.request.topic.as_ref().is_none_or(|topic| *topic == log.topic));
+        if let Some(topic) = &self.request.topic {
+            logs.retain(|log| *topic == log.topic || TopicId::parse(topic) == Some(log.state.id.topic));
+        }
         logs.retain(|log| self.request.partition.is_none_or(|partition| partition == log.state.id.partition));
         logs.sort_by(|a, b| (&a.topic, a.state.id.partition).cmp(&(&b.topic, b.state.id.partition)));
         for log in &logs {
