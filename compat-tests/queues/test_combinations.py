@@ -58,6 +58,10 @@ def test_a_target_is_restored_while_its_delivery_is_paused(site: Site, work: Pat
 
 def test_an_export_warns_of_delay_topics(site: Site, work: Path) -> None:
     pair(site)
+    # The first delivery creates internal topics. An export refuses partitions whose logs do not exist yet.
+    assert produce(site, [record("delivered", 0)]) == []
+    with closing(Reader(site)) as reader:
+        assert reader.values(1) == ["delivered"]
     site.node().stop()
     command = [os.environ["OTTLA_BIN"], "export", str(site.node().data), "--data-dir", str(work / "kafka")]
     command += [f"--override={setting}" for setting in (
