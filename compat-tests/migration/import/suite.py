@@ -115,6 +115,8 @@ def test_three_brokers(work: Path) -> None:
     assert len(after) == 4 * len(records) and set(before) < set(after)
     single = DynamicKafka(work / "back", NEWEST)
     back = single.node(1)
+    run(exporting([first.data], quorum_settings(back, work, is_static=False), work / "of-one"), 1,
+        "start and stop Ottla once, then retry the export")
     run(exporting([node.data for node in cluster.nodes], quorum_settings(back, work, is_static=False),
                   log_dirs(back)[0]))
     with single:

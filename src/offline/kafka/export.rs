@@ -181,7 +181,7 @@ fn best_logs<'a>(
             }
         }
     }
-    check_found(source, &found, notes)?;
+    check_found(source, &found, ("export", "Ottla"), notes)?;
     Ok(found.into_iter().filter_map(|(id, mut logs)| Some((id, take_best(partition(id)?, &mut logs)?))).collect())
 }
 

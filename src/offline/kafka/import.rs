@@ -186,7 +186,7 @@ fn find_logs<'a>(
             }
         }
     }
-    check_found(source, &found, notes).map(|()| found)
+    check_found(source, &found, ("import", "Kafka"), notes).map(|()| found)
 }
 
 impl ReplicaLog for KafkaLog<'_> {

@@ -35,8 +35,8 @@ pub(super) fn newest_metadata(copies: &[MetadataCopy], notes: &mut Vec<String>) 
     let absent: Vec<_> = newest.voters.iter().filter(|id| copies.iter().all(|copy| copy.node != **id)).collect();
     if 2 * absent.len() > newest.voters.len() {
         notes.push(format!(
-            "the imported metadata may be out of date, because the log directories were not specified for most of the \
-             controllers (missing node IDs: {}). The metadata comes from controller {}, so the import lacks any \
+            "the copied metadata may be out of date, because the log directories were not specified for most of the \
+             controllers (missing node IDs: {}). The metadata comes from controller {}, so the copy lacks any \
              topics, settings and records added after that controller stopped",
             listed(&absent),
             newest.node
@@ -68,10 +68,12 @@ pub(super) fn take_best<L: ReplicaLog>(partition: &PartitionRegistration, logs: 
     Some(logs.swap_remove(best))
 }
 
-/// Refuses partitions of which no electable replica is `found`, and notes those whose leader is not.
+/// Refuses partitions of which no electable replica is `found`, and notes those whose leader is not. The messages name
+/// the `operation` and the `server` that wrote the logs.
 pub(super) fn check_found<L: ReplicaLog>(
     source: &ClusterImage,
     found: &FoundLogs<L>,
+    (operation, server): (&str, &str),
     notes: &mut Vec<String>,
 ) -> Result<(), String> {
     let (mut missing, mut without_leader) = (Vec::new(), Vec::new());
@@ -90,7 +92,7 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     if !without_leader.is_empty() {
         notes.push(format!(
-            "some partitions were imported from a follower, because the leader's log directory was not specified. \
+            "some partitions were {operation}ed from a follower, because the leader's log directory was not specified. \
              These partitions may be missing the latest records produced with acks=1. Affected partitions: {}",
             listed(&without_leader)
         ));
@@ -100,8 +102,8 @@ pub(super) fn check_found<L: ReplicaLog>(
     }
     Err(format!(
         "found no in-sync replica of {} ({}). Specify all log directories of the brokers that host these partitions. \
-         If a partition was created just before Kafka stopped, its directory may not exist yet. In that case, start \
-         and stop Kafka once, then retry the import",
+         If a partition was created just before {server} stopped, its log may not exist yet. In that case, start \
+         and stop {server} once, then retry the {operation}",
         counted(missing.len(), "partition"),
         listed(&missing)
     ))
