@@ -73,5 +73,6 @@ def test_ten_times_the_data(work: Path, report: Report, is_full: bool) -> None:
 
 
 def test_ten_times_the_partitions(work: Path, report: Report, is_full: bool) -> None:
-    count = 1000 if is_full else 200
+    # As in Kafka, one request cannot create a topic with 10,000 partitions.
+    count = 990 if is_full else 200
     compare(work, report, *((partitions, partitions * 5 * RECORD_BYTES) for partitions in (count, 10 * count)))
