@@ -140,7 +140,8 @@ final class Node {
 
     /** Chooses the port of every listener, as Kafka's socket server would. */
     void bind() {
-        Map<String, Integer> found = new TreeMap<>();
+        // As in Kafka, a stopped broker still reports its ports while the node runs as a controller.
+        Map<String, Integer> found = new TreeMap<>(ports);
         given.close();
         try {
             for (Endpoint endpoint : Settings.endpoints(config, up.isEmpty() ? Set.of("controller") : up)) {

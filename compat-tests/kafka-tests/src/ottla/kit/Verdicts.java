@@ -176,7 +176,7 @@ final class Verdicts implements TestExecutionListener {
         while (first != null && first.getCause() != null) {
             first = first.getCause();
         }
-        String text = thrown + (first == thrown ? "" : " <- " + first);
-        return text.replaceAll("\\s+", " ").substring(0, Math.min(text.length(), 400));
+        String text = (thrown + (first == thrown ? "" : " <- " + first)).replaceAll("\\s+", " ");
+        return text.substring(0, Math.min(text.length(), 400));
     }
 }
