@@ -24,7 +24,7 @@ def tools(options):
         command.append("--compare")
     if options.nodes > 1:
         command += ["--nodes", str(options.nodes)]
-    return [Program("tools", command + (options.cases or "").split(), limit_s=3600)]
+    return [Program("tools", command + (options.cases or "").split(), limit_s=7200)]
 
 
 def secured_tools(options):

@@ -24,7 +24,7 @@ def pytest_folder(name: str, files: str = TEST_FILES) -> Prepare:
         owner = name if (folder_of(name) / "requirements.txt").exists() else "runner"
         python = toolchain.python_with(owner, folder_of(owner) / "requirements.txt")
         command = pytest_command(folder_of(name), options.cases, python, files, options.full)
-        return [Program(name, command, limit_s=3600)]
+        return [Program(name, command, limit_s=7200 if options.full else 3600)]
 
     return prepare
 
