@@ -256,6 +256,11 @@ impl StreamsUpdate<'_> {
             let detail = format!("The member's topology epoch {own} is behind the group's topology epoch {known}.");
             statuses.push((StreamsStatus::StaleTopology, detail));
         }
+        if self.is_waiting() {
+            let why = if self.group.own.soft.is_delayed { "initial rebalance delay" } else { "assignment interval" };
+            statuses
+                .push((StreamsStatus::AssignmentDelayed, format!("Assignment delayed due to the configured {why}.")));
+        }
         statuses.extend(fitted.problem.clone());
         if let Some(member_id) = &self.group.own.soft.shutdown_by {
             let detail = format!(
@@ -263,11 +268,6 @@ impl StreamsUpdate<'_> {
                  application."
             );
             statuses.push((StreamsStatus::ShutdownApplication, detail));
-        }
-        if self.is_waiting() {
-            let why = if self.group.own.soft.is_delayed { "initial rebalance delay" } else { "assignment interval" };
-            statuses
-                .push((StreamsStatus::AssignmentDelayed, format!("Assignment delayed due to the configured {why}.")));
         }
         let tags = self.settings.streams_rack_aware_assignment_tags.iter();
         let has_tag = |tag: &&String| member.facts.client_tags.iter().any(|own| *own.key == ***tag);
