@@ -39,6 +39,7 @@ use crate::asks::{self, Topic, group_id, text, topic_name};
 use crate::batch::Batch;
 use crate::broker::Broker;
 use crate::client::Client;
+use crate::transactions::TransactionalProducer;
 
 const JAAS: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required username=admin password=p \
                     user_admin=p user_nobody=p user_able=p;";
@@ -446,6 +447,41 @@ fn rights_are_those_of_kafka() {
     }
     let broker = Broker::with(&SETTINGS);
     assert_as_recorded(&golden, &transcript(&|| broker.client()));
+}
+
+#[test]
+fn a_transaction_shows_only_the_topics_that_may_be_described() {
+    let broker = Broker::with(&SETTINGS);
+    let mut producer = TransactionalProducer::on(log_in(broker.client(), "admin"), "t");
+    for name in ["hidden", "shown"] {
+        let topic = producer.client.topic(name, 1, &[]);
+        assert_eq!(producer.add(&topic, 0), 0);
+    }
+    let creations = [(TRANSACTION, "t", DESCRIBE), (TOPIC, "shown", DESCRIBE)].map(|right| acl("able", right));
+    producer.client.call(2, &CreateAclsRequest::default().with_creations(creations.into()));
+    await_acls(&mut producer.client, 2);
+    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![transactional("t")]);
+    for (user, expected) in [("admin", &["hidden", "shown"][..]), ("able", &["shown"])] {
+        let response = log_in(broker.client(), user).call(0, &request);
+        let mut topics: Vec<&str> = response.transaction_states[0].topics.iter().map(|it| it.topic.as_str()).collect();
+        topics.sort_unstable();
+        assert_eq!(topics, expected, "{user}");
+    }
+}
+
+#[test]
+fn an_empty_topic_name_is_denied_and_a_zero_topic_id_is_unknown() {
+    const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
+    let broker = Broker::with(&SETTINGS);
+    let mut client = log_in(broker.client(), "nobody");
+    let topic = Topic { name: String::new(), id: Default::default() };
+    for (version, expected) in [(12, TOPIC_AUTHORIZATION_FAILED), (13, asks::code::UNKNOWN_TOPIC_ID)] {
+        let batches = [(0, Some(Batch::of(&["record"]).bytes()))];
+        let produced = client.call(version, &asks::produce(version, &topic, -1, &batches));
+        assert_eq!(produced.responses[0].partition_responses[0].error_code, expected, "Produce {version}");
+        let fetched = client.call(version, &asks::fetch(version, &topic, &[(0, 0)]));
+        assert_eq!(fetched.responses[0].partitions[0].error_code, expected, "Fetch {version}");
+    }
 }
 
 fn assert_as_recorded(golden: &str, found: &str) {

@@ -179,6 +179,15 @@ impl Access {
         }
     }
 
+    /// As [`Access::topic_or_id`] for Produce and Fetch. Their later versions have only IDs, so zero is an unknown ID.
+    pub(crate) fn produced_or_fetched(&self, name: &str, id: TopicId) -> Result<(), ErrorCode> {
+        const TOPIC_IDS_SINCE: i16 = 13;
+        match self.version >= TOPIC_IDS_SINCE && id.is_zero() && name.is_empty() {
+            true => Ok(()),
+            false => self.topic_or_id(name, id),
+        }
+    }
+
     fn found_topic(&self, name: &str) -> Result<(), ErrorCode> {
         self.check_fault(Some(name))?;
         self.meets(ResourceType::Topic, name, Concern::ById).then_some(()).ok_or(denied(ResourceType::Topic))

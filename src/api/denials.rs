@@ -327,14 +327,17 @@ authorized!(TxnOffsetCommitRequest => TxnOffsetCommitResponse, |request, access|
 });
 
 authorized!(DescribeTransactionsRequest => DescribeTransactionsResponse, |request, access| {
-    take_denied(
-        &mut request.transactional_ids,
-        |id| access.check(ResourceType::TransactionalId, id),
-        |answer: &mut DescribeTransactionsResponse, id, code| {
+    let denied = take(&mut request.transactional_ids, |id| access.check(ResourceType::TransactionalId, id));
+    let access = access.clone();
+    Verdict::Partly(Box::new(move |answer: &mut DescribeTransactionsResponse| {
+        for state in &mut answer.transaction_states {
+            state.topics.retain(|topic| access.may(Operation::Describe, ResourceType::Topic, &topic.topic));
+        }
+        for (id, code) in denied {
             let state = describe_transactions_response::TransactionState::default().with_error_code(code);
             answer.transaction_states.push(state.with_transactional_id(id));
-        },
-    )
+        }
+    }))
 });
 
 authorized!(ListTransactionsRequest => ListTransactionsResponse, |_request, access| {
@@ -592,7 +595,7 @@ authorized!(ProduceRequest => ProduceResponse, |request, access| {
     let transaction = transactional_id.map_or(Ok(()), |id| access.check(ResourceType::TransactionalId, id));
     take_denied(
         &mut request.topic_data,
-        |topic| transaction.and_then(|()| access.topic_or_id(&topic.name, topic.topic_id.into())),
+        |topic| transaction.and_then(|()| access.produced_or_fetched(&topic.name, topic.topic_id.into())),
         |answer: &mut ProduceResponse, topic, code| {
             let partitions = topic.partition_data.iter().map(|partition| {
                 let result = PartitionProduceResponse::default().with_index(partition.index).with_base_offset(-1);

@@ -77,9 +77,7 @@ impl Context {
             }
             let answer = match is_follower {
                 true => access.cluster().map_err(|_| ErrorCode::TopicAuthorizationFailed),
-                // The handler says what a request without a topic gets.
-                false if topic.is_empty() && id.is_zero() => Ok(()),
-                false => access.topic_or_id(topic, id),
+                false => access.produced_or_fetched(topic, id),
             };
             last = Some((topic.to_owned(), id, answer));
             answer
