@@ -59,27 +59,26 @@ pub fn dump_with_keys(
     for (path, ring) in paths.iter().zip(&rings) {
         stored = stored.or(directory::metadata(path, ring.as_ref(), &mut ignored)?);
     }
-    let mut dump = Dump { request, print, ring: None, ended: false };
+    let mut dump = Dump { request, print, ring: None, has_found_topic: false, ended: false };
     if request.metadata {
         let stored = stored.ok_or("these directories contain no metadata store")?;
         dump.metadata(&stored);
         return Ok(());
     }
     let names = Names(Arc::new(stored.map(|stored| stored.image).unwrap_or_default()));
-    if let Some(topic) = &request.topic
-        && names.0.cluster_id.is_none()
-        && TopicId::parse(topic).is_none()
-    {
-        return Err(format!(
-            "cannot find topic {topic:?} by name: these directories contain no cluster metadata, which only \
-             controllers store. Specify the topic ID, as `ottla topics --describe` prints it, with --topic"
-        ));
-    }
     for (path, ring) in paths.iter().zip(rings).filter(|(path, _)| path.join("records").is_dir()) {
         dump.ring = ring;
         dump.directory(path, &names).map_err(|failure| format!("{}: {}", path.display(), failure.0))?;
     }
-    Ok(())
+    // Some names are also valid IDs, so the form of the argument does not tell which was meant.
+    match &request.topic {
+        Some(topic) if !dump.has_found_topic && names.0.cluster_id.is_none() => Err(format!(
+            "no log has the topic ID {topic:?}, and topics cannot be found by name: these directories contain no \
+             cluster metadata, which only controllers store. Specify the topic ID, as `ottla topics --describe` \
+             prints it, with --topic"
+        )),
+        _ => Ok(()),
+    }
 }
 
 struct Dump<'a> {
@@ -87,6 +86,7 @@ struct Dump<'a> {
     print: &'a mut dyn FnMut(&str) -> bool,
     /// That of the directory that is being printed.
     ring: Option<KeyRing>,
+    has_found_topic: bool,
     ended: bool,
 }
 
@@ -115,7 +115,9 @@ impl Dump<'_> {
             true
         })?;
         if let Some(topic) = &self.request.topic {
-            logs.retain(|log| *topic == log.topic || TopicId::parse(topic) == Some(log.state.id.topic));
+            let id = TopicId::parse(topic);
+            logs.retain(|log| *topic == log.topic || id == Some(log.state.id.topic));
+            self.has_found_topic |= !logs.is_empty();
         }
         logs.retain(|log| self.request.partition.is_none_or(|partition| partition == log.state.id.partition));
         logs.sort_by(|a, b| (&a.topic, a.state.id.partition).cmp(&(&b.topic, b.state.id.partition)));

@@ -35,5 +35,7 @@ def test_dump_without_metadata(work: Path) -> None:
     controller, broker = cluster.nodes
     assert dumped_logs(controller, "orders") == dumped_logs(controller, topic_id) == ["orders-0"]
     assert dumped_logs(broker, topic_id) == [f"{topic_id}-0"]
-    by_name = ottla("dump", broker.data, "--topic", "orders")
-    assert by_name.returncode == 2 and "Specify the topic ID" in by_name.stderr, by_name
+    # The second name is also a valid topic ID.
+    for name in ("orders", "orders-store-changelog"):
+        by_name = ottla("dump", broker.data, "--topic", name)
+        assert by_name.returncode == 2 and "Specify the topic ID" in by_name.stderr, by_name
