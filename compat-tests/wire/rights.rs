@@ -4,6 +4,7 @@
 //! [`SETTINGS`] has, and run this with its address in `OTTLA_RIGHTS_AT` and with `UPDATE=1`.
 
 mod faults;
+mod hidden;
 mod sweep;
 
 use std::fmt::Write;
@@ -31,9 +32,9 @@ use kafka_protocol::messages::{
     describe_producers_request, describe_topic_partitions_request, elect_leaders_request, *,
 };
 use kafka_protocol::protocol::Request;
-use ottla::wire::header;
 use ottla::wire::primitives::Cursor;
 use ottla::wire::schema::{self, Kind, Scalar, Struct};
+use ottla::wire::{bridge, header};
 
 use crate::asks::{self, Topic, group_id, text, topic_name};
 use crate::batch::Batch;
@@ -138,6 +139,8 @@ const CLUSTER_ACTION: i8 = 9;
 const DESCRIBE_CONFIGS: i8 = 10;
 const ALTER_CONFIGS: i8 = 11;
 const IDEMPOTENT_WRITE: i8 = 12;
+
+const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
 
 /// Type and name of a resource, and an operation on it.
 type Right = (i8, &'static str, i8);
@@ -404,6 +407,16 @@ fn await_acls(admin: &mut Client, count: usize) {
     while admin.call(2, &all).resources.iter().map(|resource| resource.acls.len()).sum::<usize>() != count {}
 }
 
+/// A broker on which the user `able` has these permissions, and a connection of its super user.
+fn broker_with_rights(rights: &[Right]) -> (Broker, Client) {
+    let broker = Broker::with(&SETTINGS);
+    let mut admin = log_in(broker.client(), "admin");
+    let creations = rights.iter().map(|right| acl("able", *right)).collect();
+    admin.call(2, &CreateAclsRequest::default().with_creations(creations));
+    await_acls(&mut admin, rights.len());
+    (broker, admin)
+}
+
 /// Logs in by PLAIN, with the password `p`.
 pub fn log_in(mut client: Client, user: &str) -> Client {
     let handshake = SaslHandshakeRequest::default().with_mechanism(text("PLAIN"));
@@ -450,28 +463,7 @@ fn rights_are_those_of_kafka() {
 }
 
 #[test]
-fn a_transaction_shows_only_the_topics_that_may_be_described() {
-    let broker = Broker::with(&SETTINGS);
-    let mut producer = TransactionalProducer::on(log_in(broker.client(), "admin"), "t");
-    for name in ["hidden", "shown"] {
-        let topic = producer.client.topic(name, 1, &[]);
-        assert_eq!(producer.add(&topic, 0), 0);
-    }
-    let creations = [(TRANSACTION, "t", DESCRIBE), (TOPIC, "shown", DESCRIBE)].map(|right| acl("able", right));
-    producer.client.call(2, &CreateAclsRequest::default().with_creations(creations.into()));
-    await_acls(&mut producer.client, 2);
-    let request = DescribeTransactionsRequest::default().with_transactional_ids(vec![transactional("t")]);
-    for (user, expected) in [("admin", &["hidden", "shown"][..]), ("able", &["shown"])] {
-        let response = log_in(broker.client(), user).call(0, &request);
-        let mut topics: Vec<&str> = response.transaction_states[0].topics.iter().map(|it| it.topic.as_str()).collect();
-        topics.sort_unstable();
-        assert_eq!(topics, expected, "{user}");
-    }
-}
-
-#[test]
 fn an_empty_topic_name_is_denied_and_a_zero_topic_id_is_unknown() {
-    const TOPIC_AUTHORIZATION_FAILED: i16 = 29;
     let broker = Broker::with(&SETTINGS);
     let mut client = log_in(broker.client(), "nobody");
     let topic = Topic { name: String::new(), id: Default::default() };
@@ -481,6 +473,40 @@ fn an_empty_topic_name_is_denied_and_a_zero_topic_id_is_unknown() {
         assert_eq!(produced.responses[0].partition_responses[0].error_code, expected, "Produce {version}");
         let fetched = client.call(version, &asks::fetch(version, &topic, &[(0, 0)]));
         assert_eq!(fetched.responses[0].partitions[0].error_code, expected, "Fetch {version}");
+    }
+}
+
+#[test]
+fn a_zero_topic_id_is_unknown_to_the_offset_apis() {
+    let (broker, mut admin) = broker_with_rights(&[(GROUP, "g", READ)]);
+    admin.coordinator("g");
+    let (mut client, mut zero_id) = (log_in(broker.client(), "able"), bridge::Aside::new());
+    bridge::carry_id(&mut zero_id, bridge::TOPIC_ID, Default::default());
+    let topic = OffsetCommitRequestTopic::default().with_partitions(vec![Default::default()]);
+    let topics = vec![topic.with_unknown_tagged_fields(zero_id.clone())];
+    let committed = client.call(10, &OffsetCommitRequest::default().with_group_id(group_id("g")).with_topics(topics));
+    assert_eq!(committed.topics[0].partitions[0].error_code, asks::code::UNKNOWN_TOPIC_ID);
+    let topic = OffsetFetchRequestTopics::default().with_partition_indexes(vec![0]).with_unknown_tagged_fields(zero_id);
+    let group = OffsetFetchRequestGroup::default().with_group_id(group_id("g")).with_topics(Some(vec![topic]));
+    let fetched = client.call(10, &OffsetFetchRequest::default().with_groups(vec![group]));
+    assert_eq!(fetched.groups[0].topics[0].partitions[0].error_code, asks::code::UNKNOWN_TOPIC_ID);
+}
+
+#[test]
+fn the_permission_to_delete_on_the_cluster_covers_every_topic() {
+    let (broker, mut admin) = broker_with_rights(&[(CLUSTER, OF_CLUSTER, DELETE)]);
+    let (by_name, by_id) = (admin.topic("by-name", 1, &[]), admin.topic("by-id", 1, &[]));
+    let named = |name| DeleteTopicState::default().with_name(Some(name));
+    let with_id = DeleteTopicState::default().with_name(None).with_topic_id(by_id.id);
+    for (topic, expected) in [
+        (named(by_name.wire()), asks::code::NONE),
+        (with_id, asks::code::NONE),
+        (named(topic_name("missing")), asks::code::UNKNOWN_TOPIC_OR_PARTITION),
+    ] {
+        let request = DeleteTopicsRequest::default().with_topics(vec![topic]).with_timeout_ms(9999);
+        let codes =
+            ["nobody", "able"].map(|user| log_in(broker.client(), user).call(6, &request).responses[0].error_code);
+        assert_eq!(codes, [TOPIC_AUTHORIZATION_FAILED, expected], "{request:?}");
     }
 }
 

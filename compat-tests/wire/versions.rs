@@ -7,7 +7,7 @@
 //! its sweep; what ApiVersions advertises is what is swept.
 
 mod admin;
-mod assigned;
+pub mod assigned;
 mod cluster;
 mod configs;
 mod controller;

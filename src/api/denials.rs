@@ -311,7 +311,7 @@ authorized!(TxnOffsetCommitRequest => TxnOffsetCommitResponse, |request, access|
     let group = id.and_then(|()| access.group(&request.group_id));
     take_denied(
         &mut request.topics,
-        |topic| group.and_then(|()| access.topic_or_id(&topic.name, carried_id(&topic.unknown_tagged_fields))),
+        |topic| group.and_then(|()| check_offset_topic(access, &topic.name, &topic.unknown_tagged_fields)),
         |answer: &mut TxnOffsetCommitResponse, topic, code| {
             let partitions = topic.partitions.iter().map(|partition| {
                 let result = TxnOffsetCommitResponsePartition::default().with_error_code(code);
@@ -495,16 +495,19 @@ authorized!(ListGroupsRequest => ListGroupsResponse, |_request, access| {
     }))
 });
 
-/// The id of a topic that the protocol crate knows by its name only; zero if there is none.
-fn carried_id(aside: &bridge::Aside) -> TopicId {
-    bridge::carried_id(aside, bridge::TOPIC_ID).unwrap_or(TopicId::ZERO)
+/// Checks a topic of the offset APIs. Their later versions carry only an ID, so zero is an unknown ID.
+fn check_offset_topic(access: &Access, name: &str, aside: &bridge::Aside) -> Result<(), ErrorCode> {
+    match bridge::carried_id(aside, bridge::TOPIC_ID) {
+        Some(id) if id.is_zero() && name.is_empty() => Ok(()),
+        id => access.topic_or_id(name, id.unwrap_or(TopicId::ZERO)),
+    }
 }
 
 authorized!(OffsetCommitRequest => OffsetCommitResponse, |request, access| {
     let group = access.group(&request.group_id);
     take_denied(
         &mut request.topics,
-        |topic| group.and_then(|()| access.topic_or_id(&topic.name, carried_id(&topic.unknown_tagged_fields))),
+        |topic| group.and_then(|()| check_offset_topic(access, &topic.name, &topic.unknown_tagged_fields)),
         |answer: &mut OffsetCommitResponse, topic, code| {
             let partitions = topic.partitions.iter().map(|partition| {
                 let result = OffsetCommitResponsePartition::default().with_partition_index(partition.partition_index);
@@ -578,7 +581,7 @@ authorized!(OffsetFetchRequest => OffsetFetchResponse, |request, access| {
         for (group, all) in answer.groups.iter_mut().zip(all) {
             let access = if all { &access.filtering() } else { &access };
             let check = |topic: &OffsetFetchResponseTopics| {
-                access.topic_or_id(&topic.name, carried_id(&topic.unknown_tagged_fields))
+                check_offset_topic(access, &topic.name, &topic.unknown_tagged_fields)
             };
             hide_offsets!(group.topics, all, check);
         }

@@ -319,7 +319,7 @@ impl DescribedStreamsGroup {
         let parts = self.topology.0.iter().flat_map(|topology| topology.subtopologies.iter().flatten());
         parts.flat_map(|part| {
             let internal = part.repartition_sources.iter().chain(&part.changelogs).map(|topic| &topic.name);
-            part.sources.iter().chain(internal)
+            part.sources.iter().chain(&part.repartition_sinks).chain(internal)
         })
     }
 

@@ -230,7 +230,7 @@ pub static APIS: &[Api] = &[
         .requires(&[Create.on(Topic).or_on_cluster(Create)])
         .on(Scope::Both),
     api!(20, "DeleteTopics", 1..=6, Controller, delete_topics(DeleteTopicsRequest))
-        .requires(&[Delete.on(Topic)])
+        .requires(&[Delete.on(Topic).or_on_cluster(Delete)])
         .on(Scope::Both),
     api!(21, "DeleteRecords", 0..=2, Here, delete_records(DeleteRecordsRequest)).requires(&[Delete.on(Topic)]),
     api!(22, "InitProducerId", 0..=6, Here, init_producer_id(InitProducerIdRequest))

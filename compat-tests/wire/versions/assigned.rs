@@ -40,7 +40,7 @@ fn ready(lab: &mut Lab) -> (Topic, String) {
     (topic, group)
 }
 
-fn beat(group: &str, topic: &Topic, epoch: i32) -> ConsumerGroupHeartbeatRequest {
+pub fn beat(group: &str, topic: &Topic, epoch: i32) -> ConsumerGroupHeartbeatRequest {
     let request = ConsumerGroupHeartbeatRequest::default()
         .with_group_id(group_id(group))
         .with_member_id(text(MEMBER))
@@ -154,7 +154,7 @@ pub fn share_group_describe(lab: &mut Lab, version: i16) {
 }
 
 /// A member that reads one topic.
-fn streams_beat(group: &str, topic: &Topic, epoch: i32) -> StreamsGroupHeartbeatRequest {
+pub fn streams_beat(group: &str, topic: &Topic, epoch: i32) -> StreamsGroupHeartbeatRequest {
     let reads = SubtopologyValue {
         id: "0".into(),
         sources: vec![topic.name.as_str().into()],

@@ -27,8 +27,9 @@ use ottla_base::error::ErrorCode;
 /// What is said of a group instead of its members.
 const HIDDEN_TOPICS: &str = "The group has described topic(s) that the client is not authorized to describe.";
 
+/// `$shown` are the fields of a described member that hold assignments.
 macro_rules! modern_groups {
-    ($($heartbeat:ident => $alive:ident, $describe:ident => $described:ident, $module:ident;)*) => {$(
+    ($($heartbeat:ident => $alive:ident, $describe:ident => $described:ident, $module:ident $($shown:ident)+;)*) => {$(
         authorized!($heartbeat => $alive, |request, access| {
             let mut topics = request.subscribed_topic_names.iter().flatten();
             let mut topics = || topics.try_for_each(|topic| access.topic(topic));
@@ -43,12 +44,12 @@ macro_rules! modern_groups {
             let access = access.clone();
             Verdict::Partly(Box::new(move |answer: &mut $described| {
                 for group in &mut answer.groups {
-                    let members = group.members.iter();
-                    let mut topics = members.flat_map(|member| {
-                        let assigned = member.assignment.topic_partitions.iter().map(|topic| &topic.topic_name);
-                        member.subscribed_topic_names.iter().chain(assigned)
+                    let may_see_all = group.members.iter().all(|member| {
+                        let assigned = [$(&member.$shown.topic_partitions),+].into_iter().flatten();
+                        let mut topics = member.subscribed_topic_names.iter().chain(assigned.map(|it| &it.topic_name));
+                        topics.all(|topic| access.may_see(ResourceType::Topic, topic))
                     });
-                    if !topics.all(|topic| access.may_see(ResourceType::Topic, topic)) {
+                    if !may_see_all {
                         group.error_code = ErrorCode::TopicAuthorizationFailed.code();
                         group.error_message = Some(StrBytes::from_static_str(HIDDEN_TOPICS));
                         group.members = Vec::new();
@@ -64,9 +65,11 @@ macro_rules! modern_groups {
 
 modern_groups! {
     ConsumerGroupHeartbeatRequest => ConsumerGroupHeartbeatResponse,
-        ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse, consumer_group_describe_response;
+        ConsumerGroupDescribeRequest => ConsumerGroupDescribeResponse,
+        consumer_group_describe_response assignment target_assignment;
     ShareGroupHeartbeatRequest => ShareGroupHeartbeatResponse,
-        ShareGroupDescribeRequest => ShareGroupDescribeResponse, share_group_describe_response;
+        ShareGroupDescribeRequest => ShareGroupDescribeResponse,
+        share_group_describe_response assignment;
 }
 
 authorized!(StreamsGroupHeartbeatRequest => StreamsGroupHeartbeatResponse, |request, access| {
@@ -114,6 +117,7 @@ authorized!(DescribeShareGroupOffsetsRequest => DescribeShareGroupOffsetsRespons
             group.topics.retain_mut(|topic| match access.topic(&topic.topic_name) {
                 Ok(()) => true,
                 Err(code) => {
+                    topic.topic_id = Default::default();
                     for partition in &mut topic.partitions {
                         (partition.start_offset, partition.leader_epoch) = (-1, 0);
                         (partition.unknown_tagged_fields, partition.error_code) = (Default::default(), code.code());
