@@ -267,7 +267,8 @@ def chaos(options):
 def hostile(options):
     python = toolchain.python_with("kafka-python", HERE / "kafka-python" / "requirements.txt")
     frames = options.frames or ("100000" if options.full else "10000")
-    return [Program("hostile", [python, HERE / "hostile" / "suite.py", "--frames", frames], limit_s=3600)]
+    return [Program("hostile", [python, HERE / "hostile" / "suite.py", "--frames", frames], limit_s=3600),
+            Program("long-arrays", [python, HERE / "hostile" / "long_arrays.py"], limit_s=1800)]
 
 
 def image(options):

@@ -62,7 +62,9 @@ impl TopicCreator {
             self.in_creation.released(name).await;
             return if exists() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) };
         };
-        log_failures(&[claim], self.create(vec![self.topic_to_create(name)], MutationQuota::default()).await);
+        // Boxed, because it is large, rarely runs, and would be part of every future that may need the topic.
+        let creation = Box::pin(self.create(vec![self.topic_to_create(name)], MutationQuota::default()));
+        log_failures(&[claim], creation.await);
         if exists() { Ok(()) } else { Err(ErrorCode::CoordinatorNotAvailable) }
     }
 

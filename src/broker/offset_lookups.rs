@@ -76,8 +76,9 @@ pub async fn locate(partition: &Partition, lookup: Lookup) -> Result<Option<Loca
         special::EARLIEST_LOCAL => return Ok(Some(at(tier().map_or(offsets.log_start, |tier| tier.local_start)))),
         special::LATEST_TIERED => return Ok(tier().filter(|tier| tier.runs > 0).map(|tier| at(tier.tier_end - 1))),
         special::EARLIEST_PENDING_UPLOAD => return Ok(tier().map(|tier| at(tier.tier_end.max(tier.local_start)))),
-        special::MAX_TIMESTAMP => partition.offset_of_max_timestamp(reader).await?,
-        target => partition.offset_for_timestamp(target, reader).await?,
+        // Boxed, because a request holds this future for each of its partitions, and most lookups need no search.
+        special::MAX_TIMESTAMP => Box::pin(partition.offset_of_max_timestamp(reader)).await?,
+        target => Box::pin(partition.offset_for_timestamp(target, reader)).await?,
     };
     match found {
         Some(found) => Ok(Some(Located { offset: found.offset, timestamp: found.timestamp, epoch: found.epoch })),

@@ -14,7 +14,8 @@ from harness.report import Report
 from harness.stores import must
 
 RECORD_BYTES = 1000
-# Time on the processor is judged, because it hardly depends on what else the machine does. A fifth is for noise.
+# CPU time is compared, with a fifth for noise. The machine must be otherwise idle: a stop that waits for the copy
+# polls every partition, so it uses more CPU time when the copy is slowed down.
 RATIO_MAX = 12
 # Less than the larger topic holds.
 MEMORY_BYTES = 256 << 20

@@ -91,7 +91,7 @@ impl SharePersister {
         let mut left: Vec<usize> = (0..asked.len()).collect();
         let mut backoff = RETRIES.begin(&self.env);
         while !left.is_empty() {
-            for (place, answer) in self.ask_each_coordinator(&asked, &left).await {
+            for (place, answer) in Box::pin(self.ask_each_coordinator(&asked, &left)).await {
                 answers[place] = answer;
             }
             left.retain(|place| answers[*place].as_ref().err().is_some_and(|code| is_retriable(*code)));

@@ -358,7 +358,7 @@ impl Partition {
             if !needs_tier {
                 return Ok(local);
             }
-            let tiered = self.look_up_in_tier(local_start, target, local).await?;
+            let tiered = Box::pin(self.look_up_in_tier(local_start, target, local)).await?;
             let tiered = tiered.filter(|it| it.offset < up_to);
             return Ok(if target == TimeTarget::Largest { later_in_time(tiered, local) } else { tiered.or(local) });
         }
