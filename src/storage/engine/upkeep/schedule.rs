@@ -43,8 +43,8 @@ pub(in crate::engine) struct Upkeep {
 #[derive(Default)]
 struct UpkeepSchedule {
     sealing: SealingSchedule,
-    /// Files that are not rewritten before a time.
-    postponed: BTreeMap<FileNumber, WallMillis>,
+    /// Files that are not rewritten before a time, each with the priority of its last attempt.
+    postponed: BTreeMap<FileNumber, (WallMillis, IoClass)>,
     /// Bytes of the allowance that are used up.
     spent: u64,
     /// The time and the appended bytes of the last measurement of the load.
@@ -137,9 +137,8 @@ impl UpkeepSchedule {
             return Ok(false);
         }
         // If this fails or gives way, each waits for a time of its own, so that one file holds up no other.
-        let postponed =
-            |file: &FileNumber| (*file, work.env.wall_ms() + work.env.random_below(POSTPONED_MS_MAX) as i64);
-        self.postponed.extend(files.iter().map(postponed));
+        let until_ms = || work.env.wall_ms() + work.env.random_below(POSTPONED_MS_MAX) as i64;
+        self.postponed.extend(files.iter().map(|file| (*file, (until_ms(), class))));
         work.class = class;
         rewrite(work, ledger, files).await?;
         delete_dead_files(work, ledger).await.map(|()| true)
@@ -181,7 +180,7 @@ impl UpkeepSchedule {
         if is_saturated || work.has_busy_readers() || self.last_pressure.is_none() {
             self.last_pressure = Some(now);
         }
-        self.postponed.retain(|_, until_ms| *until_ms > work.env.wall_ms());
+        self.postponed.retain(|_, (until_ms, _)| *until_ms > work.env.wall_ms());
         Ok(())
     }
 
@@ -198,7 +197,10 @@ impl UpkeepSchedule {
             is_space_wanted: work.is_space_wanted(),
         };
         let is_purged = |file: &FileNumber| self.purge.as_ref().is_some_and(|purge| purge.needs_rewritten(*file));
-        let candidates = ledger.garbage.iter().filter(|(file, row)| row.live > 0 && !self.postponed.contains_key(file));
+        // Optional work often gives way. That must not delay a deadline, a purge, or the freeing of space.
+        let is_postponed =
+            |file| self.postponed.get(file).is_some_and(|(_, by)| is_optional || *by != IoClass::Optional);
+        let candidates = ledger.garbage.iter().filter(|(file, row)| row.live > 0 && !is_postponed(*file));
         let is_due = |(file, row): &(&FileNumber, &FileRow)| match judge.reason(row) {
             Some(RewriteReason::Wanted) if is_optional => self.spent + row.live <= 2 * work.file_bytes(),
             Some(RewriteReason::Wanted) | None => is_purged(file),

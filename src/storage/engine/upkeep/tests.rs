@@ -156,6 +156,24 @@ async fn a_few_deleted_batches_leave_within_the_allowance_or_the_longest_delay()
     assert_eq!(rig.engine.figures().dead_bytes, 0);
 }
 
+#[tokio::test(start_paused = true)]
+async fn an_optional_rewrite_that_gives_way_does_not_extend_the_longest_delay() {
+    let rig = Rig::new();
+    rig.append(0..10, 0..400, 130).await;
+    rig.wait(100).await;
+    rig.delete(0..10, 1).await;
+    rig.wait(1).await;
+    rig.env.sleep(rules().seal_delay).await;
+    let (before, burst) = (rig.engine.figures(), async {
+        rig.env.sleep(Duration::from_millis(15)).await;
+        rig.append(50..51, 0..1, 2 * FILE_BYTES as usize).await;
+    });
+    tokio::join!(rig.engine.keep_up(rules()), burst).0.unwrap();
+    assert!(rig.engine.figures().dead_bytes > before.dead_bytes, "the rewrite has copied only a part of the file");
+    while rig.engine.keep_up(UpkeepRules { reclaim_delay_max: rules().seal_delay, ..rules() }).await.unwrap() {}
+    assert_eq!(rig.engine.figures().dead_bytes, 0);
+}
+
 #[tokio::test]
 async fn any_changed_byte_of_a_sealed_file_is_found() {
     let (root, env) = (tempfile::tempdir().unwrap(), Env::real());
