@@ -14,7 +14,7 @@ use crate::reply::Reply;
 use crate::translate::message;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, check_topic_name};
-use ottla_config::{BROKER_ROWS, GROUP_ROWS, SUBSCRIPTION_ROWS, TOPIC_ROWS};
+use ottla_config::{BROKER_ROWS, Config, GROUP_ROWS, SUBSCRIPTION_ROWS, TOPIC_ROWS};
 use ottla_metadata::{ClusterImage, ResourceKind};
 
 /// Most settings in one answer. Each takes half a kilobyte with all that may be told of it, groups and subscriptions
@@ -34,11 +34,12 @@ pub async fn handle(ctx: &Context, request: DescribeConfigsRequest) -> Reply<Des
     let refusal = unknown.or_else(|| {
         excessive.then(|| invalid(format!("The response would contain more than {SETTINGS_MAX} settings.")))
     });
+    let config = ctx.services.config_in(&image);
     let results = request.resources.iter().map(|asked| {
         let result = DescribeConfigsResult::default()
             .with_resource_type(asked.resource_type)
             .with_resource_name(asked.resource_name.clone());
-        match refusal.clone().map_or_else(|| describe(ctx, asked, detail), Err) {
+        match refusal.clone().map_or_else(|| describe(ctx, (&image, &config), asked, detail), Err) {
             Ok(configs) => result.with_configs(configs),
             Err(why) => result.with_error_code(why.code.code()).with_error_message(message(&why)),
         }
@@ -63,11 +64,10 @@ fn settings_asked(image: &ClusterImage, asked: &DescribeConfigsResource) -> usiz
 
 fn describe(
     ctx: &Context,
+    (image, config): (&ClusterImage, &Config),
     asked: &DescribeConfigsResource,
     detail: Detail,
 ) -> Result<Vec<DescribeConfigsResourceResult>, ApiError> {
-    let image = ctx.services.metadata.image();
-    let config = ctx.services.config_in(&image);
     let name = asked.resource_name.as_str();
     let mut settings = match asked.resource_type {
         resource::TOPIC => {
