@@ -1,7 +1,8 @@
 //! How much of a disk is left beside its producers, and who gets it. Pure: time is an argument.
 //!
 //! Commits are never delayed. All other I/O shares one rate limit, which falls while most commits take much longer than
-//! they recently could, and rises again when they do not. Classes take from it in the order of their priority.
+//! they recently could, and rises again when they do not. Classes take from it in the order of their priority. Commits
+//! can also be slow for other reasons, such as a busy CPU, so a latency that the limit does not lower is accepted.
 //!
 //! Invariants: without producers nothing is limited. Every class keeps a minimum rate.
 
@@ -24,6 +25,11 @@ const SLOW_DISK: Duration = Duration::from_micros(700);
 const ACTIVE_FOR: Duration = Duration::from_millis(500);
 /// Less I/O than this is not the cause of late commits.
 const HARMLESS_RATE: f64 = 4.0 * MB;
+/// If the limit stays below this rate for this time, the remaining latency is taken to have another cause.
+const FUTILE_LIMIT: f64 = 16.0 * MB;
+const FUTILE_AFTER: Duration = Duration::from_secs(3);
+/// Beside faster producers, the minimum rates of the classes grow, and may themselves delay commits.
+const LIGHT_WRITE_RATE: f64 = 32.0 * MB;
 /// The limit rises slowly for this time after it was lowered, and ends above the highest rate.
 const CAUTIOUS_FOR: Duration = Duration::from_secs(1);
 const LIMIT_MAX: f64 = 2000.0 * MB;
@@ -85,6 +91,10 @@ pub(super) struct IoBudget {
     used: PerClass<f64>,
     /// The rate that all classes share, and when it was last lowered.
     limit: Option<(f64, Instant)>,
+    /// Since when the limit has been below `FUTILE_LIMIT`, and the total latency and the number of commits since.
+    throttled: Option<(Instant, Duration, u32)>,
+    /// The mean latency of such a time, and until when it is accepted.
+    accepted: Option<(Duration, Instant)>,
     next_turn: PerClass<Instant>,
     /// While the upkeep frees space: the bytes that producers may still write before it counts as behind. It then gets
     /// twice their rate, which is enough to rewrite files of which three quarters are dead.
@@ -102,6 +112,8 @@ impl IoBudget {
             load: DiskLoad::default(),
             used: [0.0; 4],
             limit: None,
+            throttled: None,
+            accepted: None,
             next_turn: [now; 4],
             reclaim_patience: None,
         }
@@ -110,7 +122,7 @@ impl IoBudget {
     /// Records a commit that appended `bytes` of batches.
     pub(super) fn note_commit(&mut self, now: Instant, bytes: u64, taken: Duration) {
         let latency = taken.saturating_sub(Duration::from_secs_f64(bytes as f64 / EXPECTED_BYTES_PER_SECOND));
-        let base = self.base_latency();
+        let base = self.base_latency().max(self.accepted.map_or(Duration::ZERO, |(latency, _)| latency));
         let interval = &mut self.interval;
         interval.commits += 1;
         interval.late_commits += u32::from(latency > base.saturating_add(base / 2).saturating_add(LATENCY_SLACK));
@@ -197,7 +209,24 @@ impl IoBudget {
             }
             self.base[0] = self.base[0].min(ended.latency / ended.commits);
         }
+        self.accept_lasting_latency(now, &ended);
         self.limit = self.next_limit(now, &ended, elapsed);
+    }
+
+    /// Without this, one quick interval per minute would keep all classes at their minimum rates on a busy machine.
+    fn accept_lasting_latency(&mut self, now: Instant, ended: &Interval) {
+        let is_light = self.load.write_rate < LIGHT_WRITE_RATE && self.load.backlog_share < 0.5;
+        self.accepted.take_if(|(_, until)| !is_light || now >= *until);
+        if !is_light || self.limit.is_none_or(|(limit, _)| limit >= FUTILE_LIMIT) {
+            self.throttled = None;
+            return;
+        }
+        let (since, latency, commits) = self.throttled.get_or_insert((now, Duration::ZERO, 0));
+        (*latency, *commits) = (*latency + ended.latency, *commits + ended.commits);
+        if now >= *since + FUTILE_AFTER {
+            self.accepted = latency.checked_div(*commits).map(|mean| (mean, now + BASE_PERIOD));
+            self.throttled = None;
+        }
     }
 
     fn next_limit(&self, now: Instant, ended: &Interval, elapsed: Duration) -> Option<(f64, Instant)> {

@@ -9,6 +9,11 @@ const SLICE: u64 = 256 << 10;
 /// The rates in MB/s that `classes` get in the second half of 20 s, and the mean latency of commits in ms. Producers
 /// commit `write_mb` MB/s, once per millisecond. Each class has one operation under way.
 fn share(disk_mb: f64, write_mb: u64, classes: &[IoClass]) -> (Vec<f64>, f64) {
+    share_with_delay(disk_mb, write_mb, classes, Duration::ZERO)
+}
+
+/// From the second second on, every commit also takes `delay`, whatever the volume does.
+fn share_with_delay(disk_mb: f64, write_mb: u64, classes: &[IoClass], delay: Duration) -> (Vec<f64>, f64) {
     let began = Env::real().now();
     let (mut budget, mut free_at) = (IoBudget::new(began), began);
     let mut serve = |now: Instant, bytes: u64| {
@@ -21,7 +26,7 @@ fn share(disk_mb: f64, write_mb: u64, classes: &[IoClass]) -> (Vec<f64>, f64) {
     for ms in 0..20_000 {
         let (now, counts) = (began + Duration::from_millis(ms), u32::from(ms >= 10_000));
         if write_mb > 0 {
-            let taken = serve(now, write_mb * 1000) - now;
+            let taken = serve(now, write_mb * 1000) - now + delay * u32::from(ms >= 1000);
             budget.note_commit(now, write_mb * 1000, taken);
             latency += taken * counts;
         }
@@ -54,6 +59,16 @@ fn nothing_waits_without_producers_or_on_a_disk_with_room() {
     for (disk_mb, write_mb) in [(125.0, 0), (3000.0, 95)] {
         assert_eq!(share(disk_mb, write_mb, &[Consumer]).0, share(disk_mb, write_mb, &[Immediate]).0);
     }
+}
+
+#[test]
+fn a_delay_that_the_limit_cannot_remove_does_not_starve_consumers() {
+    let delayed = |disk_mb, classes| share_with_delay(disk_mb, 5, classes, Duration::from_millis(4));
+    assert_eq!(delayed(3000.0, &[Consumer]).0, delayed(3000.0, &[Immediate]).0);
+    let (alone_ms, unscheduled_ms) = (delayed(125.0, &[]).1, delayed(125.0, &[Immediate; 16]).1);
+    let (rates, scheduled_ms) = delayed(125.0, &[Consumer; 16]);
+    assert!(unscheduled_ms > 5.0 * alone_ms && scheduled_ms < 2.0 * alone_ms, "{unscheduled_ms} {scheduled_ms}");
+    assert!(rates.iter().sum::<f64>() > 60.0, "{rates:?}");
 }
 
 #[test]
