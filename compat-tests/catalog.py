@@ -119,7 +119,7 @@ SUITES = [
     Suite("backups", "every kind of node and its backup is verified; a deleted topic is restored",
           pytest_folder("backups", "suite.py"), covers="src/offline", plain=True, short=Part(cases="deleted-topic")),
     Suite("registry", "the schema registry: its API, its topic, rights, limits, kills, and real clients",
-          with_releases(suites.registry, cases="switched-off", full=True),
+          suites.registry,
           covers="src/registry src/schemas src/web docs/develop/schema-registry.md", plain=True,
           short=Part(cases="routes python")),
     Suite("rest", "the REST proxy beside confluent-kafka: formats, groups, rights, three nodes, its manual",

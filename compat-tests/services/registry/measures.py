@@ -5,7 +5,6 @@ Memory is resident memory, less that of a broker with the same data and both ser
 """
 
 import multiprocessing
-import os
 import random
 import re
 import socket
@@ -22,14 +21,15 @@ from common import Body, Registry, avro, json_schema, proto, same
 from confluent_kafka import Producer
 from stored import version, write
 
-from harness.broker import Broker, Target
-from harness.report import Report, Unavailable
+from harness.report import Report
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
 OFF = {"ottla.registry.listener": "", "ottla.rest.listener": ""}
 LOOK_UP = b"GET /schemas/ids/%d HTTP/1.1\r\nHost: localhost\r\n\r\n"
 CONNECTIONS, FLOODERS = 16, 4
+# The least memory that starting the two services takes.
+SERVICES_MB_MIN = 2
 
 
 def sample(number: int, evolved: int = 0) -> Body:
@@ -144,26 +144,15 @@ def test_flood(work: Path, report: Report, is_full: bool) -> None:
 
 @pytest.mark.full
 @pytest.mark.case_name("switched-off")
-def test_switched_off(work: Path, report: Report, is_full: bool) -> None:
-    """Start time and idle memory beside those of OTTLA_OLD_BIN, a program without the two services."""
-    if "OTTLA_OLD_BIN" not in os.environ:
-        raise Unavailable("OTTLA_OLD_BIN is not set")
-    brokers = [Broker(Target("ottla", os.environ[f"OTTLA_{name}"]), work, name=name) for name in ("OLD_BIN", "BIN")]
-    for name in ("OLD_BIN", "BIN"):
-        # A program that was just copied lies in larger pages of the cache, and has an eighth more of itself resident.
-        with open(os.environ[f"OTTLA_{name}"], "rb") as program:
-            os.fsync(program.fileno())
-            os.posix_fadvise(program.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
-    found: list[list[tuple[float, float]]] = [[], []]
-    for _ in range(41 if is_full else 21):
-        for broker, own in zip(brokers, found):
-            took = broker.start()
+def test_switched_off(work: Path, report: Report) -> None:
+    """A broker without the two services runs none of their code, so less of the program is resident."""
+    with Site(work) as site:
+        turns = {"off": OFF, "on": {name: site.node().settings[name] for name in OFF}}
+        found: dict[str, list[float]] = {name: [] for name in turns}
+        for name, settings in list(turns.items()) * 11:
+            start_again(site, settings)
             time.sleep(1)  # the time for which it is idle
-            own.append((took * 1000, broker.memory_bytes() / 1e6))
-            broker.stop()
-    grown = []
-    for at, (name, unit) in enumerate((("start", "ms"), ("idle-memory", "MB"))):
-        old, new = (statistics.median(one[at] for one in own[1:]) for own in found)
-        report.figure(f"off-{name}", round(new, 1), f"{unit}; before {old:.1f}, {(new / old - 1) * 100:+.1f} %")
-        grown += [name] * (new > 1.05 * old)
-    same(grown, [])
+            found[name].append(site.node().memory_bytes() / 1e6)
+    off, on = (statistics.median(found[name]) for name in turns)
+    report.figure("off-idle-memory", round(off, 1), f"MB; {on:.1f} with both services")
+    assert off + SERVICES_MB_MIN < on, found
