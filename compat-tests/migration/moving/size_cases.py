@@ -14,8 +14,7 @@ from harness.report import Report
 from harness.stores import must
 
 RECORD_BYTES = 1000
-# CPU time is compared, with a fifth for noise. The machine must be otherwise idle: a stop that waits for the copy
-# polls every partition, so it uses more CPU time when the copy is slowed down.
+# CPU time is compared, with a fifth for noise. It includes the polling of every partition while the stop waits.
 RATIO_MAX = 12
 # Less than the larger topic holds.
 MEMORY_BYTES = 256 << 20
