@@ -22,9 +22,21 @@ def _kind(words: Iterator[str]) -> Kind:
         element = _kind(words)
         next(words)
         return [element]
-    if word == "(":
-        return {name: _kind(words) for name in iter(lambda: next(words), ")")}
-    return word
+    if word != "(":
+        return word
+    fields = {}
+    while not (name := next(words)).startswith(")"):
+        fields[name] = _kind(words)
+    # A structure that may be null starts with a byte that says whether it is.
+    return {"is_present": "i8", **fields} if name == ")?" else fields
+
+
+def body_kind(fields: list[str]) -> Kind:
+    """The kind of a message, from the fields on its line of a table. Tagged fields are left out."""
+    text = " ".join(fields)
+    while "{" in text:
+        text = re.sub(r"{[^{}]*}", "", text)
+    return _kind(iter(re.findall(r"\w+|\)\??|[][(]", f"({text})")))
 
 
 def shapes(file: str) -> dict[tuple[str, str, int], tuple[int, Kind]]:
@@ -34,7 +46,7 @@ def shapes(file: str) -> dict[tuple[str, str, int], tuple[int, Kind]]:
         if not line.startswith("#") and "{" not in line:
             key, name, direction, versions, _, *fields = line.split()
             first, last = map(int, versions.split("-"))
-            kind = _kind(iter(re.findall(r"\w+|[][()]", f"({' '.join(fields)})")))
+            kind = body_kind(fields)
             found.update({(name, direction, version): (int(key), kind) for version in range(first, last + 1)})
     return found
 

@@ -12,13 +12,12 @@ import struct
 import sys
 from collections.abc import Iterator
 from pathlib import Path
-from typing import Any
 
 import frames
 from harness.broker import Broker, Target, exit_on_sigterm
 from harness.gauges import peak_memory_bytes
 from harness.report import Report, log
-from harness.speaker import WIRE
+from harness.speaker import WIRE, Kind, body_kind
 from suite import advertised, prepare, receive
 
 ELEMENTS = 20_000
@@ -29,24 +28,7 @@ EXISTING_NAME = b"hostile-a"
 VALUES = {"acks": 1, "replica_id": -1, "current_leader_epoch": -1, "timeout_ms": 1000, "resource_type": 2,
           "is_present": 1}
 SIZES = {"bool": 1, "i8": 1, "i16": 2, "u16": 2, "i32": 4, "u32": 4, "i64": 8, "f64": 8, "uuid": 16}
-# The name of a type, a list with the kind of its elements, or a dictionary of the kinds of fields.
-Kind = Any
 FieldPath = tuple[str, ...]
-
-
-def parse(words: Iterator[str]) -> Kind:
-    word = next(words)
-    if word == "[":
-        element = parse(words)
-        next(words)
-        return [element]
-    if word != "(":
-        return word
-    fields = {}
-    while not (name := next(words)).startswith(")"):
-        fields[name] = parse(words)
-    # A structure that may be null starts with a byte that says whether it is.
-    return {"is_present": "i8", **fields} if name == ")?" else fields
 
 
 def arrays(kind: Kind) -> Iterator[FieldPath]:
@@ -65,10 +47,7 @@ class Request:
         key, self.name, _, _, header_version, *fields = line.split()
         self.is_flexible = header_version == "2"
         self.header = struct.pack(">hhih", int(key), version, 1, -1) + b"\0" * self.is_flexible
-        text = " ".join(fields)
-        while "{" in text:
-            text = re.sub(r"{[^{}]*}", "", text)
-        self.kind = parse(iter(re.findall(r"\w+|\)\??|[][(]", f"({text})")))
+        self.kind = body_kind(fields)
 
     def length(self, count: int, size: int) -> bytes:
         return frames.varint(count + 1) if self.is_flexible else count.to_bytes(size, "big")
