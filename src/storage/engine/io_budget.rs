@@ -25,9 +25,11 @@ const SLOW_DISK: Duration = Duration::from_micros(700);
 const ACTIVE_FOR: Duration = Duration::from_millis(500);
 /// Less I/O than this is not the cause of late commits.
 const HARMLESS_RATE: f64 = 4.0 * MB;
-/// If the limit stays below this rate for this time, the remaining latency is taken to have another cause.
+/// If the limit and the I/O stay below this rate for this time, the remaining latency is taken to have another cause.
 const FUTILE_LIMIT: f64 = 16.0 * MB;
 const FUTILE_AFTER: Duration = Duration::from_secs(3);
+/// That cause has ended when no interval has been late for this time, measured against the base latency.
+const RECOVERED_AFTER: Duration = Duration::from_secs(1);
 /// Beside faster producers, the minimum rates of the classes grow, and may themselves delay commits.
 const LIGHT_WRITE_RATE: f64 = 32.0 * MB;
 /// The limit rises slowly for this time after it was lowered, and ends above the highest rate.
@@ -78,6 +80,25 @@ struct Interval {
     used: PerClass<u64>,
 }
 
+/// The totals of consecutive intervals in which the limit was below `FUTILE_LIMIT`.
+#[derive(Default)]
+struct ThrottledPeriod {
+    elapsed: Duration,
+    commits: u32,
+    late_commits: u32,
+    latency: Duration,
+    used_bytes: f64,
+}
+
+/// A latency that is tolerated in place of the base latency.
+#[derive(Clone, Copy)]
+struct AcceptedLatency {
+    latency: Duration,
+    until: Instant,
+    /// For how long the intervals have been on time without it.
+    unneeded: Duration,
+}
+
 /// The state of one disk's I/O scheduler.
 pub(super) struct IoBudget {
     interval: Interval,
@@ -91,10 +112,8 @@ pub(super) struct IoBudget {
     used: PerClass<f64>,
     /// The rate that all classes share, and when it was last lowered.
     limit: Option<(f64, Instant)>,
-    /// Since when the limit has been below `FUTILE_LIMIT`, and the total latency and the number of commits since.
-    throttled: Option<(Instant, Duration, u32)>,
-    /// The mean latency of such a time, and until when it is accepted.
-    accepted: Option<(Duration, Instant)>,
+    throttled: ThrottledPeriod,
+    accepted: Option<AcceptedLatency>,
     next_turn: PerClass<Instant>,
     /// While the upkeep frees space: the bytes that producers may still write before it counts as behind. It then gets
     /// twice their rate, which is enough to rewrite files of which three quarters are dead.
@@ -112,7 +131,7 @@ impl IoBudget {
             load: DiskLoad::default(),
             used: [0.0; 4],
             limit: None,
-            throttled: None,
+            throttled: ThrottledPeriod::default(),
             accepted: None,
             next_turn: [now; 4],
             reclaim_patience: None,
@@ -122,10 +141,10 @@ impl IoBudget {
     /// Records a commit that appended `bytes` of batches.
     pub(super) fn note_commit(&mut self, now: Instant, bytes: u64, taken: Duration) {
         let latency = taken.saturating_sub(Duration::from_secs_f64(bytes as f64 / EXPECTED_BYTES_PER_SECOND));
-        let base = self.base_latency().max(self.accepted.map_or(Duration::ZERO, |(latency, _)| latency));
+        let base = self.base_latency().max(self.accepted.map_or(Duration::ZERO, |accepted| accepted.latency));
         let interval = &mut self.interval;
         interval.commits += 1;
-        interval.late_commits += u32::from(latency > base.saturating_add(base / 2).saturating_add(LATENCY_SLACK));
+        interval.late_commits += u32::from(is_late(latency, base));
         interval.busy += taken;
         interval.latency += latency;
         interval.written += bytes;
@@ -209,23 +228,36 @@ impl IoBudget {
             }
             self.base[0] = self.base[0].min(ended.latency / ended.commits);
         }
-        self.accept_lasting_latency(now, &ended);
+        self.accept_lasting_latency(now, &ended, elapsed);
         self.limit = self.next_limit(now, &ended, elapsed);
     }
 
     /// Without this, one quick interval per minute would keep all classes at their minimum rates on a busy machine.
-    fn accept_lasting_latency(&mut self, now: Instant, ended: &Interval) {
+    fn accept_lasting_latency(&mut self, now: Instant, ended: &Interval, elapsed: Duration) {
         let is_light = self.load.write_rate < LIGHT_WRITE_RATE && self.load.backlog_share < 0.5;
-        self.accepted.take_if(|(_, until)| !is_light || now >= *until);
+        let base = self.base_latency();
+        if let Some((accepted, mean)) = self.accepted.as_mut().zip(ended.latency.checked_div(ended.commits)) {
+            accepted.unneeded = if is_late(mean, base) { Duration::ZERO } else { accepted.unneeded + elapsed };
+        }
+        self.accepted.take_if(|accepted| !is_light || now >= accepted.until || accepted.unneeded >= RECOVERED_AFTER);
+        let mut period = std::mem::take(&mut self.throttled);
         if !is_light || self.limit.is_none_or(|(limit, _)| limit >= FUTILE_LIMIT) {
-            self.throttled = None;
             return;
         }
-        let (since, latency, commits) = self.throttled.get_or_insert((now, Duration::ZERO, 0));
-        (*latency, *commits) = (*latency + ended.latency, *commits + ended.commits);
-        if now >= *since + FUTILE_AFTER {
-            self.accepted = latency.checked_div(*commits).map(|mean| (mean, now + BASE_PERIOD));
-            self.throttled = None;
+        period.elapsed += elapsed;
+        period.commits += ended.commits;
+        period.late_commits += ended.late_commits;
+        period.latency += ended.latency;
+        period.used_bytes += ended.used[IoClass::Consumer as usize..].iter().sum::<u64>() as f64;
+        if period.elapsed < FUTILE_AFTER {
+            self.throttled = period;
+            return;
+        }
+        // A small volume keeps the limit low although it works. The tolerance must not grow with every period there.
+        let is_futile = self.accepted.is_none() || 2 * period.late_commits > period.commits;
+        if is_futile && period.used_bytes < FUTILE_LIMIT * period.elapsed.as_secs_f64() {
+            let accept = |latency| AcceptedLatency { latency, until: now + BASE_PERIOD, unneeded: Duration::ZERO };
+            self.accepted = period.latency.checked_div(period.commits).map(accept);
         }
     }
 
@@ -243,6 +275,10 @@ impl IoBudget {
         let raised = (limit + MB) * factor.powf(elapsed.div_duration_f64(INTERVAL));
         (raised < LIMIT_MAX).then_some((raised, lowered))
     }
+}
+
+fn is_late(latency: Duration, base: Duration) -> bool {
+    latency > base.saturating_add(base / 2).saturating_add(LATENCY_SLACK)
 }
 
 #[cfg(test)]

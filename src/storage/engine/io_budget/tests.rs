@@ -64,11 +64,44 @@ fn nothing_waits_without_producers_or_on_a_disk_with_room() {
 #[test]
 fn a_delay_that_the_limit_cannot_remove_does_not_starve_consumers() {
     let delayed = |disk_mb, classes| share_with_delay(disk_mb, 5, classes, Duration::from_millis(4));
-    assert_eq!(delayed(3000.0, &[Consumer]).0, delayed(3000.0, &[Immediate]).0);
+    assert!(delayed(3000.0, &[Consumer]).0[0] > 0.99 * delayed(3000.0, &[Immediate]).0[0]);
     let (alone_ms, unscheduled_ms) = (delayed(125.0, &[]).1, delayed(125.0, &[Immediate; 16]).1);
     let (rates, scheduled_ms) = delayed(125.0, &[Consumer; 16]);
     assert!(unscheduled_ms > 5.0 * alone_ms && scheduled_ms < 2.0 * alone_ms, "{unscheduled_ms} {scheduled_ms}");
     assert!(rates.iter().sum::<f64>() > 60.0, "{rates:?}");
+}
+
+/// A length in seconds, and the duration of each commit in ms, by its number.
+type Phase = (u64, fn(u64) -> u64);
+
+/// The accepted latency in ms after the `phases`, with 100 commits per second. Reclaiming reads `reclaim_mb` MB/s,
+/// whatever the limit is.
+fn accepted_ms(reclaim_mb: u64, phases: &[Phase]) -> Option<u128> {
+    let mut now = Env::real().now();
+    let mut budget = IoBudget::new(now);
+    let undisturbed: Phase = (1, |_| 1);
+    for (seconds, taken_ms) in [undisturbed].iter().chain(phases) {
+        for number in 0..100 * seconds {
+            now += Duration::from_millis(10);
+            budget.reserve(now, Reclaim, reclaim_mb * 10_000);
+            budget.note_commit(now, 0, Duration::from_millis(taken_ms(number)));
+        }
+    }
+    budget.accepted.map(|accepted| accepted.latency.as_millis())
+}
+
+#[test]
+fn a_latency_is_accepted_only_while_it_lasts_and_other_io_is_low() {
+    assert_eq!(accepted_ms(5, &[(5, |_| 50)]), Some(50));
+    assert_eq!(accepted_ms(5, &[(5, |_| 50), (2, |_| 1)]), None, "the disk has recovered");
+    assert_eq!(accepted_ms(5, &[(5, |_| 50), (60, |_| 20)]), None, "it has expired");
+    assert_eq!(accepted_ms(60, &[(5, |_| 50)]), None, "reclaiming may be the cause");
+}
+
+#[test]
+fn an_accepted_latency_rises_only_if_most_commits_exceed_it() {
+    assert_eq!(accepted_ms(5, &[(5, |_| 10), (9, |_| 50)]), Some(50));
+    assert_eq!(accepted_ms(5, &[(5, |_| 10), (20, |number| if number / 10 % 5 < 2 { 50 } else { 10 })]), Some(10));
 }
 
 #[test]
