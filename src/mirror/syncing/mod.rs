@@ -118,6 +118,9 @@ impl MirrorSyncer<'_> {
         if goals.is_forced {
             return stop::force(link, &self.local, &mut self.groups).await.err();
         }
+        if goals.is_stopping {
+            self.stop.await_copy(link, &self.local).await;
+        }
         let view = SourceView::of(link, &link.source, None).await;
         let view = match Notices::of(Area::Source).publish_result(link, view) {
             Ok(view) => view,

@@ -20,14 +20,37 @@ use ottla_client::{Destination, KafkaClient, PartitionName, is_retriable};
 use ottla_config::queues::{DELAY_TARGET, delay_target};
 use ottla_metadata::{ClusterImage, Failback, MirrorChange, MirroredTopic, ResourceKind};
 
+/// A stop watches at most this many of the partitions that are still being copied, for at most this time.
+const WATCHED_MAX: usize = 64;
+const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
+const WATCH_INTERVAL: Duration = Duration::from_millis(50);
+
 /// A stop that waits for its source.
 #[derive(Default)]
 pub struct DrainedStop {
     /// The ends of the source, and since when they are known to be these.
     quiet: Option<(PartitionEnds, Instant)>,
+    /// A sample of the partitions that were behind an idle source at the last check, with their ends at the source.
+    behind: PartitionEnds,
 }
 
 impl DrainedStop {
+    /// Waits while the next check would fail because the copy is incomplete. A check requests the offsets of all
+    /// partitions, so repeating it during the whole copy would cost time in proportion to the square of their number.
+    pub async fn await_copy(&mut self, link: &MirrorLink, local: &KafkaClient) {
+        let (env, mut behind) = (link.env(), std::mem::take(&mut self.behind));
+        let watching = async {
+            while !behind.is_empty() {
+                let copied = known_ends(local, &Vec::from_iter(behind.keys().cloned())).await;
+                behind.retain(|name, end| copied.get(name).is_some_and(|copied| *copied < *end));
+                if !behind.is_empty() {
+                    env.sleep(WATCH_INTERVAL).await;
+                }
+            }
+        };
+        env.timeout(WATCH_TIMEOUT, Box::pin(watching)).await;
+    }
+
     /// Fails unless the source has been quiet for `ottla.mirror.stop.quiet.ms`, has no open transaction, and all of it
     /// is committed here. The offsets are its high watermarks, its last stable offsets, and the high watermarks here.
     pub fn check(
@@ -56,6 +79,9 @@ impl DrainedStop {
                 };
             return waits(name, format!("is still receiving records at the source: stop its producers{advice}"));
         }
+        let behind = || ends.iter().filter(|(name, end)| copied.get(*name).is_some_and(|copied| copied < *end));
+        let sample = behind().step_by(behind().count().div_ceil(WATCHED_MAX).max(1));
+        self.behind = sample.map(|(name, end)| (name.clone(), *end)).collect();
         for (name, end) in ends {
             match (stable.get(name), copied.get(name)) {
                 (Some(open), _) if open < end => {
