@@ -109,8 +109,10 @@ impl Access {
         let allows = |question| self.services.authorizer.get().is_none_or(|it| it.authorize(&self.requester, question));
         let is_explicit = self.is_audited && concern != Concern::Listed;
         let is_allowed = or_on_cluster.is_some_and(|operation| {
+            // As in Kafka, the audit log shows a permission on the cluster, but not its absence.
             let resource_type = ResourceType::Cluster;
-            allows(Question { operation, resource_type, name: CLUSTER_NAME, is_explicit: false })
+            let question = |is_explicit| Question { operation, resource_type, name: CLUSTER_NAME, is_explicit };
+            allows(question(false)) && (!is_explicit || allows(question(true)))
         }) || allows(Question { operation, resource_type, name, is_explicit });
         if !is_allowed && self.keeps_refusals && concern != Concern::Listed {
             self.denied_client().note(required, name, concern == Concern::ById);
@@ -179,10 +181,15 @@ impl Access {
         }
     }
 
-    /// As [`Access::topic_or_id`] for Produce and Fetch. Their later versions have only IDs, so zero is an unknown ID.
+    /// As [`Access::topic_or_id`] for Produce and Fetch, whose later versions have only IDs.
     pub(crate) fn produced_or_fetched(&self, name: &str, id: TopicId) -> Result<(), ErrorCode> {
         const TOPIC_IDS_SINCE: i16 = 13;
-        match self.version >= TOPIC_IDS_SINCE && id.is_zero() && name.is_empty() {
+        self.topic_or_unknown_id(name, id, self.version >= TOPIC_IDS_SINCE)
+    }
+
+    /// As [`Access::topic_or_id`]. In a version that `has_only_ids`, zero is an unknown ID instead of an empty name.
+    pub(crate) fn topic_or_unknown_id(&self, name: &str, id: TopicId, has_only_ids: bool) -> Result<(), ErrorCode> {
+        match has_only_ids && id.is_zero() && name.is_empty() {
             true => Ok(()),
             false => self.topic_or_id(name, id),
         }

@@ -495,12 +495,10 @@ authorized!(ListGroupsRequest => ListGroupsResponse, |_request, access| {
     }))
 });
 
-/// Checks a topic of the offset APIs. Their later versions carry only an ID, so zero is an unknown ID.
+/// Checks a topic of the offset APIs. Their later versions carry only an ID.
 fn check_offset_topic(access: &Access, name: &str, aside: &bridge::Aside) -> Result<(), ErrorCode> {
-    match bridge::carried_id(aside, bridge::TOPIC_ID) {
-        Some(id) if id.is_zero() && name.is_empty() => Ok(()),
-        id => access.topic_or_id(name, id.unwrap_or(TopicId::ZERO)),
-    }
+    let id = bridge::carried_id(aside, bridge::TOPIC_ID);
+    access.topic_or_unknown_id(name, id.unwrap_or(TopicId::ZERO), id.is_some())
 }
 
 authorized!(OffsetCommitRequest => OffsetCommitResponse, |request, access| {
