@@ -6,12 +6,12 @@ much state per element.
 
 import os
 import re
-import shutil
 import socket
 import struct
 import sys
 from collections.abc import Iterator
 from pathlib import Path
+from tempfile import TemporaryDirectory
 
 import frames
 from harness.broker import Broker, Target, exit_on_sigterm
@@ -48,15 +48,20 @@ class Request:
         self.is_flexible = header_version == "2"
         self.header = struct.pack(">hhih", int(key), version, 1, -1) + b"\0" * self.is_flexible
         self.kind = body_kind(fields)
+        # The length of the arrays beside the long one, and the number of elements that the frame has so far.
+        self.other_length = self.elements = 0
 
     def length(self, count: int, size: int) -> bytes:
         return frames.varint(count + 1) if self.is_flexible else count.to_bytes(size, "big")
 
     def encode(self, name: str, kind: Kind, path: FieldPath | None, number: int) -> bytes:
-        """The array at `path` is long, and `number` tells its elements apart. Arrays beside the path are empty."""
+        """The array at `path` is long, and `number` tells its elements apart."""
         if isinstance(kind, list):
-            count = 0 if path is None else 1 if path else ELEMENTS
-            return self.length(count, 4) + b"".join(self.encode(name, kind[0], path, n) for n in range(count))
+            items: list[bytes] = []
+            while self.elements < ELEMENTS if path == () else len(items) < (1 if path else self.other_length):
+                self.elements += 1
+                items.append(self.encode(name, kind[0], path or None, len(items)))
+            return self.length(len(items), 4) + b"".join(items)
         if isinstance(kind, dict):
             fields = (self.encode(name, field, path[1:] if path and path[0] == name else None, number)
                       for name, field in kind.items())
@@ -68,7 +73,8 @@ class Request:
             return self.length(len(text), 2) + text
         return self.length(0, 4)
 
-    def frame(self, path: FieldPath) -> bytes:
+    def frame(self, path: FieldPath, other_length: int) -> bytes:
+        self.other_length, self.elements = other_length, 0
         return bytes(frames.frame(self.header + self.encode(self.name, self.kind, path, 0)))
 
 
@@ -83,7 +89,8 @@ def requests(broker: Broker) -> Iterator[Request]:
 
 def bytes_per_element(work: Path, frame: bytes) -> int:
     """Each request gets a new broker, because one that has freed memory would reuse it unnoticed."""
-    with Broker(Target.from_env("ottla"), work, {"auto.create.topics.enable": "false"}) as broker:
+    settings = {"auto.create.topics.enable": "false"}
+    with TemporaryDirectory(dir=work) as folder, Broker(Target.from_env("ottla"), Path(folder), settings) as broker:
         prepare(broker)
         before = peak_memory_bytes(broker)
         with socket.create_connection(("127.0.0.1", broker.port), timeout=RESPONSE_LIMIT_S) as connection:
@@ -91,7 +98,6 @@ def bytes_per_element(work: Path, frame: bytes) -> int:
             response = receive(connection)
         assert response and response[:4] == struct.pack(">i", 1), f"no response:\n{broker.log_tail()}"
         grown = peak_memory_bytes(broker) - before
-    shutil.rmtree(broker.data)
     return grown // ELEMENTS
 
 
@@ -103,10 +109,12 @@ def main() -> int:
     for request in known:
         for path in arrays(request.kind):
             name = ".".join((request.name, *path))
+            # A handler may do its work only for an element that names a partition.
+            variants = dict.fromkeys(request.frame(path, other_length) for other_length in (0, 1))
             with report.check(name):
-                cost = bytes_per_element(work, request.frame(path))
-                log(f"{name}: {cost} bytes per element")
-                assert cost <= ELEMENT_BYTES_MAX, f"{cost} bytes per element"
+                costs = [bytes_per_element(work, frame) for frame in variants]
+                log(f"{name}: {costs} bytes per element")
+                assert max(costs) <= ELEMENT_BYTES_MAX, f"{costs} bytes per element"
     return int(report.exit_code())
 
 

@@ -14,8 +14,8 @@ use super::schema::{Kind, Message, Scalar, Struct};
 
 /// Most array elements in one body.
 ///
-/// An element can be as short as two bytes; decoded and answered it takes up to 0.5 KB (DescribeGroups of a million
-/// names took 507 MiB, measured), so bytes alone would allow hundreds of times the size of a request. Numbers count as
+/// An element can be as short as two bytes; decoded and answered it takes up to 2 KB (the limit in the test
+/// `long_arrays.py`), so bytes alone would allow a thousand times the size of a request. Numbers count as
 /// the rest do: most are indexes of partitions, each of which is answered with a struct. Kafka's clusters hold at most
 /// a few hundred thousand partitions and no client names all of them in one request.
 pub const ELEMENTS_MAX: usize = 200_000;
