@@ -198,9 +198,9 @@ def verify(bootstrap, ledger, exactly_once, login=None, ordered=True):
         found[partition].setdefault(number, []).append(offset)
     for partition in range(ledger.partitions):
         for number, offset in ledger.acked[partition].items():
-            # -1: acknowledged as a repetition whose first offset the broker no longer knew (Kafka does the same).
+            # librdkafka reports no offset if a request timed out and the success of the next one acknowledged it.
             places = found[partition].get(number, [])
-            if not places or (offset >= 0 and offset not in places):
+            if not places or (offset is not None and offset >= 0 and offset not in places):
                 raise AssertionError(f"{ledger.topic}-{partition}: record {number}, acknowledged at {offset}, "
                                      f"is at {places or 'no offset'}")
     return found
