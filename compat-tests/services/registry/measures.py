@@ -30,6 +30,8 @@ LOOK_UP = b"GET /schemas/ids/%d HTTP/1.1\r\nHost: localhost\r\n\r\n"
 CONNECTIONS, FLOODERS = 16, 4
 # The least memory that starting the two services takes.
 SERVICES_MB_MIN = 2
+# Slightly above the idle memory in docs/BENCHMARKS.md, which includes both services.
+IDLE_MB_MAX = 45
 
 
 def sample(number: int, evolved: int = 0) -> Body:
@@ -155,4 +157,4 @@ def test_switched_off(work: Path, report: Report) -> None:
             found[name].append(site.node().memory_bytes() / 1e6)
     off, on = (statistics.median(found[name]) for name in turns)
     report.figure("off-idle-memory", round(off, 1), f"MB; {on:.1f} with both services")
-    assert off + SERVICES_MB_MIN < on, found
+    assert off + SERVICES_MB_MIN < on and off < IDLE_MB_MAX, found
