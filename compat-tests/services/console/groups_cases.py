@@ -99,7 +99,7 @@ def test_groups_deleted() -> None:
         tab.shows("This deletes the group and its committed offsets for 2 partitions")
         tab.audit("group-delete")
         tab.press("Delete only these offsets")
-        tab.shows("This deletes the group's committed offsets for 1 partition of deleted-a")
+        tab.shows("This deletes the group's committed offsets for topic deleted-a (1 partition)")
         tab.press("Delete offsets")
         tab.shows("Deleted offsets for topic deleted-a")
         assert [committed(nodes, group, topic, 1) for topic in ("deleted-a", "deleted-b")] == [[None], [4]]
