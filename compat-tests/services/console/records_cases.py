@@ -306,10 +306,10 @@ def test_compacted_pages(work: Path) -> None:
 
 @pytest.mark.full
 def test_readers_that_leave(work: Path) -> None:
-    """A node runs 32 live views and searches at once; one whose browser has left ends, and makes room."""
+    """A node runs 40 live views and searches at once; one whose browser has left ends, and makes room."""
     with Site(work) as nodes:
         create(1, "watched", on=nodes)
-        views, other = [nodes.web("console") for _ in range(32)], nodes.web("console")
+        views, other = [nodes.web("console") for _ in range(40)], nodes.web("console")
         for view in views:
             view.connection.request("GET", "/topics/watched/records/live", headers={"Accept": "application/x-ndjson"})
         streams = [view.connection.getresponse() for view in views]
