@@ -12,6 +12,8 @@ from harness.report import Report
 from harness.waiting import LIMIT_S, until
 
 PACK_BYTES, FAR = 64 << 20, 3 << 30
+# After this time on the disk, a fetch reads its remaining partitions only from memory (src/partitions/fetch.rs).
+DISK_TIME_MAX_S = 0.2
 
 
 def switch_on(work: Path, report: Report, megabytes: int, rate: int) -> None:
@@ -51,7 +53,7 @@ def test_switched_on_for_much_old_data(work: Path, report: Report) -> None:
 
 
 def fetch_fifty(work: Path, report: Report, seconds: int) -> None:
-    """Reads all partitions in circles. Every one advances, and the local one is in every answer."""
+    """Reads all partitions in circles. Every one advances, and the local one is in every timely response."""
     with tiered(work) as bed:
         bed.create("t", {**TIERED, "local.retention.bytes": "1"}, 50)
         bed.create("local", {})
@@ -62,16 +64,21 @@ def fetch_fifty(work: Path, report: Report, seconds: int) -> None:
         bed.offset("t", LATEST, 49)
         bed.proxy.delay_s, (node,) = 0.05, bed.nodes
         offsets, circles, memory = dict.fromkeys(range(50), 0), [0] * 50, []
-        began = time.monotonic()
+        began, without_local = time.monotonic(), 0
         while time.monotonic() < began + seconds or min(circles) < 8:
             before = time.monotonic()
             answer = bed.fetch_all({"t": offsets, "local": {0: 0}}, node)
             assert time.monotonic() < before + 10 and before < began + seconds + LIMIT_S, f"too slow: {circles}"
-            assert answer["local", 0]["records"] and not any(part["error_code"] for part in answer.values())
+            assert not any(part["error_code"] for part in answer.values())
+            if not answer["local", 0]["records"]:
+                assert time.monotonic() >= before + DISK_TIME_MAX_S, "a quick response lacks the local partition"
+                without_local += 1
             for p, offset in offsets.items():
                 circle, offsets[p] = divmod(next_offset(answer["t", p]["records"] or b"", offset), 400)
                 circles[p] += circle
             memory.append(node.memory_bytes())
+        report.figure(f"fifty-partitions-{seconds}-s-without-local", without_local, f"of {len(memory)} responses")
+        assert without_local <= max(1, len(memory) // 20)
         growth = max(memory[len(memory) // 2:]) - max(memory[:len(memory) // 2])
         report.figure(f"fifty-partitions-{seconds}-s-memory-growth", growth >> 20, "MiB")
         assert growth < 48 << 20, f"memory has grown by {growth} bytes"
