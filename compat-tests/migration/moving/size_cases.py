@@ -1,8 +1,9 @@
-"""The mirror copies a topic of another Ottla, and then one of ten times the size. --full has larger ones."""
+"""The mirror copies topics of another Ottla, and then ten times as much. --full has larger sizes."""
 
 import json
 import os
 import shutil
+import subprocess
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -11,14 +12,23 @@ from harness import load
 from harness.broker import Broker, Target
 from harness.gauges import peak_memory_bytes
 from harness.report import Report
-from harness.stores import must
 
 RECORD_BYTES = 1000
+COMMAND_LIMIT_S = 600
 # CPU time is compared, with a fifth for noise. It includes the polling of every partition while the stop waits.
 RATIO_MAX = 12
 # Less than the larger topic holds.
 MEMORY_BYTES = 256 << 20
-SETTINGS = {"ottla.memory.bytes": str(MEMORY_BYTES), "ottla.mirror.stop.quiet.ms": "0"}
+
+
+@dataclass
+class Job:
+    """Equal topics, and the memory limit of the broker that mirrors them."""
+
+    topics: int
+    partitions: int
+    topic_bytes: int
+    memory_bytes: int = MEMORY_BYTES
 
 
 @dataclass
@@ -32,47 +42,56 @@ class Cost:
 
 def order(broker: Broker, *words: object) -> str:
     """Gives an order to the mirror."""
-    return must(os.environ["OTTLA_BIN"], "cluster-mirrors", *words, "--mirror", "old", "--bootstrap-server",
-                broker.bootstrap)
+    command = [os.environ["OTTLA_BIN"], "cluster-mirrors", *map(str, words), "--mirror", "old", "--bootstrap-server",
+               broker.bootstrap]
+    done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_LIMIT_S, check=False)
+    assert done.returncode == 0, (done.stdout + done.stderr)[-600:]
+    return done.stdout
 
 
-def copy(source: Broker, topic: str, partitions: int, size: int) -> Cost:
-    """Fills a new topic, and mirrors it into a new broker."""
-    load.create_topic(source.bootstrap, topic, partitions)
-    records = load.fill(source.bootstrap, topic, partitions, size, RECORD_BYTES)
+def copy(source: Broker, name: str, job: Job) -> Cost:
+    """Fills new topics, and mirrors them into a new broker."""
+    for number in range(job.topics):
+        load.create_topic(source.bootstrap, f"{name}-{number}", job.partitions)
+        records = load.fill(source.bootstrap, f"{name}-{number}", job.partitions, job.topic_bytes, RECORD_BYTES)
     file = source.work / "source.properties"
     file.write_text(f"bootstrap.servers={source.bootstrap}\n")
-    with Broker(Target.from_env("ottla"), source.work, SETTINGS, name=topic) as target:
+    settings = {"ottla.memory.bytes": str(job.memory_bytes), "ottla.mirror.stop.quiet.ms": "0"}
+    with Broker(Target.from_env("ottla"), source.work, settings, name=name) as target:
         order(target, "--create", "--mirror-config", file)
         began, cpu_s = time.monotonic(), target.cpu_s()
-        order(target, "--start", "--topics", topic)
+        order(target, "--start", "--topics", f"{name}-.*")
         order(target, "--stop")
         cost = Cost(time.monotonic() - began, target.cpu_s() - cpu_s, peak_memory_bytes(target))
-        (copied,) = json.loads(order(target, "--describe", "--json"))["mirrors"][0]["topics"]
-        assert [one["stop_offset"] for one in copied["partitions"]] == [records] * partitions
+        copied = json.loads(order(target, "--describe", "--json"))["mirrors"][0]["topics"]
+        ends = [[one["stop_offset"] for one in topic["partitions"]] for topic in copied]
+        assert ends == [[records] * job.partitions] * job.topics
     shutil.rmtree(target.data)
     return cost
 
 
-def compare(work: Path, report: Report, *sizes: tuple[int, int]) -> None:
-    """`sizes` are the partitions and the bytes of the two topics."""
+def compare(work: Path, report: Report, small_job: Job, large_job: Job) -> None:
+    """The larger job may take ten times the CPU time, and each must keep to its memory limit."""
     with Broker(Target.from_env("ottla"), work, name="source") as source:
-        small, large = (copy(source, name, *size) for name, size in zip(("small", "large"), sizes, strict=True))
+        small, large = copy(source, "small", small_job), copy(source, "large", large_job)
     shutil.rmtree(source.data)
     for name, cost in (("small", small), ("large", large)):
         report.figure(f"{work.name}_time_{name}", round(cost.seconds, 2), "s")
         report.figure(f"{work.name}_peak_memory_{name}", round(cost.memory_bytes / 1e6), "MB")
     report.figure(f"{work.name}_time_ratio", round(large.seconds / small.seconds, 1), "times")
     report.figure(f"{work.name}_cpu_ratio", round(large.cpu_s / small.cpu_s, 1), "times")
-    assert large.cpu_s <= RATIO_MAX * small.cpu_s and large.memory_bytes <= MEMORY_BYTES, f"{small}, then {large}"
+    assert large.cpu_s <= RATIO_MAX * small.cpu_s, f"{small}, then {large}"
+    assert small.memory_bytes <= small_job.memory_bytes and large.memory_bytes <= large_job.memory_bytes
 
 
 def test_ten_times_the_data(work: Path, report: Report, is_full: bool) -> None:
     size = 300_000_000 if is_full else 50_000_000
-    compare(work, report, (4, size), (4, 10 * size))
+    compare(work, report, Job(1, 4, size), Job(1, 4, 10 * size))
 
 
 def test_ten_times_the_partitions(work: Path, report: Report, is_full: bool) -> None:
-    # As in Kafka, one request cannot create a topic with 10,000 partitions.
-    count = 990 if is_full else 200
-    compare(work, report, *((partitions, partitions * 5 * RECORD_BYTES) for partitions in (count, 10 * count)))
+    """With --full, neither job fits into the tail cache, and neither ends before the stop's first attempt."""
+    topics, partitions = (10, 1000) if is_full else (1, 200)
+    size = partitions * 5 * RECORD_BYTES
+    large_memory_bytes = 10 * MEMORY_BYTES if is_full else MEMORY_BYTES
+    compare(work, report, Job(topics, partitions, size), Job(10 * topics, partitions, size, large_memory_bytes))
