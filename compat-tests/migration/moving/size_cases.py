@@ -3,7 +3,6 @@
 import json
 import os
 import shutil
-import subprocess
 import time
 from dataclasses import dataclass
 from pathlib import Path
@@ -12,6 +11,7 @@ from harness import load
 from harness.broker import Broker, Target
 from harness.gauges import peak_memory_bytes
 from harness.report import Report
+from harness.stores import must
 
 RECORD_BYTES = 1000
 COMMAND_LIMIT_S = 600
@@ -42,11 +42,8 @@ class Cost:
 
 def order(broker: Broker, *words: object) -> str:
     """Gives an order to the mirror."""
-    command = [os.environ["OTTLA_BIN"], "cluster-mirrors", *map(str, words), "--mirror", "old", "--bootstrap-server",
-               broker.bootstrap]
-    done = subprocess.run(command, capture_output=True, text=True, timeout=COMMAND_LIMIT_S, check=False)
-    assert done.returncode == 0, (done.stdout + done.stderr)[-600:]
-    return done.stdout
+    return must(os.environ["OTTLA_BIN"], "cluster-mirrors", *words, "--mirror", "old", "--bootstrap-server",
+                broker.bootstrap, limit_s=COMMAND_LIMIT_S)
 
 
 def copy(source: Broker, name: str, job: Job) -> Cost:
