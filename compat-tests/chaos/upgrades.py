@@ -78,8 +78,7 @@ def write_everything(bed):
     bed.until("records are compacted away", lambda: len(records(bed, "compacted")) < RECORDS)
     for number, group in enumerate(GROUPS):
         places = [TopicPartition("plain", partition, 10 * number + partition) for partition in range(PARTITIONS)]
-        offsets = ConsumerGroupTopicPartitions(group, places)
-        client.alter_consumer_group_offsets([offsets])[group].result(load.TIMEOUT_S)
+        load.commit_offsets(client, group, places)
         asks.set_quota(bed.quorum()[0], group, "producer_byte_rate", 1e9 + number)
 
 

@@ -9,9 +9,11 @@ import random
 import threading
 import time
 
-from confluent_kafka import Consumer, KafkaError, KafkaException, Producer, TopicPartition
+from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, KafkaError, KafkaException, Producer, TopicPartition
 from confluent_kafka.admin import (AdminClient, AlterConfigOpType, ConfigEntry, ConfigResource, NewTopic,
                                    ResourceType)
+
+from harness.waiting import until
 
 TIMEOUT_S = 60
 # Random, so that no codec and no file system makes it smaller than it looks.
@@ -60,6 +62,24 @@ def broker_setting(bootstrap, number, key):
     resource = ConfigResource(ResourceType.BROKER, str(number))
     client = admin(bootstrap)
     return client.describe_configs([resource])[resource].result(TIMEOUT_S)[key].value
+
+
+def commit_offsets(client, group, places):
+    """Commits offsets through an admin client. librdkafka does not retry for a coordinator that is still starting or
+    does not know the topic yet, and it reports that only in the result of each partition."""
+    retriable = {KafkaError.NOT_COORDINATOR, KafkaError.COORDINATOR_LOAD_IN_PROGRESS,
+                 KafkaError.COORDINATOR_NOT_AVAILABLE, KafkaError.UNKNOWN_TOPIC_OR_PART}
+
+    def errors():
+        answer = client.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, places)])[group]
+        try:
+            found = [place.error for place in answer.result(TIMEOUT_S).topic_partitions if place.error]
+        except KafkaException as failure:
+            found = [failure.args[0]]
+        assert all(error.code() in retriable for error in found), f"group {group}: {found}"
+        return found
+
+    until(f"the offsets of group {group} are committed", errors, lambda found: not found)
 
 
 def value(partition, number, length):

@@ -119,8 +119,7 @@ class ClientProcesses:
         fleet = self.fleet
         create(fleet, [NewTopic(name, partitions, replicas) for name, (partitions, replicas) in self.topics.items()])
         for group in IDLE_GROUPS:
-            offsets = [ConsumerGroupTopicPartitions(group, [self.idle_offset])]
-            until("an idle group commits", lambda: is_taken(fleet, offsets))
+            load.commit_offsets(fleet.admin, group, [self.idle_offset])
         commands = {"librdkafka": [sys.executable, str(HERE / "librdkafka.py"), json.dumps(fleet.librdkafka("app"))]}
         if self.with_java:
             commands["java"] = [*java(), str(HERE / "Load.java"), fleet.bootstrap, str(fleet.properties("app"))]
@@ -230,12 +229,6 @@ def read_again(fleet: Fleet, places: set[Place]) -> tuple[Book, dict[Place, int]
             ends[place] = (message.offset() or 0) + 1
     consumer.close()
     return found, ends
-
-
-def is_taken(fleet: Fleet, offsets: list[ConsumerGroupTopicPartitions]) -> bool:
-    """Commits offsets of one group. False while its coordinator is not ready."""
-    (answer,) = fleet.admin.alter_consumer_group_offsets(offsets).values()
-    return not answer.exception(LIMIT_S) and not any(each.error for each in answer.result().topic_partitions)
 
 
 def committed(fleet: Fleet, group: str) -> dict[Place, int]:

@@ -7,7 +7,7 @@ import ssl
 from functools import partial
 from pathlib import Path
 
-from confluent_kafka import Consumer, ConsumerGroupTopicPartitions, Producer, TopicPartition
+from confluent_kafka import Consumer, Producer, TopicPartition
 from harness import load, tiered
 from harness.cluster import Cluster
 from harness.stores import Stores, must, run
@@ -79,9 +79,7 @@ def use(cluster: Cluster) -> load.Ledger:
     await_healthy(cluster.nodes)
     load.fill(cluster.bootstrap, "orders", PARTITIONS, PARTITIONS * RECORDS * 100, 100)
     offsets = [TopicPartition("orders", index, COMMITTED) for index in range(PARTITIONS)]
-    client = load.admin(cluster.bootstrap)
-    until("the offsets are committed", lambda: not client.alter_consumer_group_offsets(
-        [ConsumerGroupTopicPartitions("billing", offsets)])["billing"].exception(LIMIT_S))
+    load.commit_offsets(load.admin(cluster.bootstrap), "billing", offsets)
     ledger = load.Ledger(cluster.bootstrap, "busy", 3, 100, {"batch.size": 10000}, pause_s=0.05)
     ledger.start()
     return ledger

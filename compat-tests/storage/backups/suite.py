@@ -93,8 +93,7 @@ class Topics:
 
     def commit(self, group: str, name: str, offsets: dict[int, int]) -> None:
         places = [TopicPartition(name, index, offset, f"note {offset}") for index, offset in offsets.items()]
-        asked = self.admin.alter_consumer_group_offsets([ConsumerGroupTopicPartitions(group, places)])
-        assert not any(place.error for place in asked[group].result(LIMIT_S).topic_partitions)
+        load.commit_offsets(self.admin, group, places)
 
     def committed(self, group: str) -> dict[tuple[str, int], tuple[int, str]]:
         found = self.admin.list_consumer_group_offsets([ConsumerGroupTopicPartitions(group)])[group].result(LIMIT_S)

@@ -80,9 +80,8 @@ class Contents:
             answer.result(LIMIT_S)
 
     def _consume(self) -> None:
-        admin = load.admin(self.bootstrap)
-        offsets = ConsumerGroupTopicPartitions(GROUP, [TopicPartition("large", index, index) for index in range(5)])
-        admin.alter_consumer_group_offsets([offsets])[GROUP].result(LIMIT_S)
+        places = [TopicPartition("large", index, index) for index in range(5)]
+        load.commit_offsets(load.admin(self.bootstrap), GROUP, places)
         load.alter(self.bootstrap, load.ResourceType.GROUP, SHARE_GROUP, {"share.auto.offset.reset": "earliest"})
         self._share(set(range(SHARED_RECORDS)), RELEASED)
 

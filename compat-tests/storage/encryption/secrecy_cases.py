@@ -43,8 +43,7 @@ def test_planted_value(work: Path) -> None:
         client, admin = producer(cluster.bootstrap), load.admin(cluster.bootstrap)
         send(client, "secret", numbered(secret, 500))
         send(client, "public", numbered(visible, 1))
-        offsets = ConsumerGroupTopicPartitions(group, [TopicPartition("secret", 0, 7, secret.decode())])
-        admin.alter_consumer_group_offsets([offsets])[group].result(LIMIT_S)
+        load.commit_offsets(admin, group, [TopicPartition("secret", 0, 7, secret.decode())])
         plant_in_metadata(cluster.bootstrap, secret)
         resource = ConfigResource(ResourceType.BROKER, "1")
         source = admin.describe_configs([resource])[resource].result(LIMIT_S)[ROOT]

@@ -29,9 +29,8 @@ class Switch:
         with broker:
             load.create_topic(broker.bootstrap, "t", 1)
             send(producer(broker.bootstrap, batch_size=20_000), "t", self.records)
-            offsets = ConsumerGroupTopicPartitions("g", [TopicPartition("t", 0, 7, self.in_records.decode())])
-            admin = load.admin(broker.bootstrap)
-            admin.alter_consumer_group_offsets([offsets])["g"].result(LIMIT_S)
+            place = TopicPartition("t", 0, 7, self.in_records.decode())
+            load.commit_offsets(load.admin(broker.bootstrap), "g", [place])
             plant_in_metadata(broker.bootstrap, self.in_metadata)
             broker.kill()
             self.start_s = broker.start()
