@@ -55,7 +55,7 @@ impl MirrorInvocation<'_> {
 
     /// Waits until the `topics` are being copied.
     pub(super) async fn report_start(&self, topics: &BTreeSet<String>, timeout: Duration) -> Result<(), String> {
-        let (mirror, missing) = mirrors::await_start(self.client, self.name, topics, (self.began, timeout)).await?;
+        let (mirror, missing) = mirrors::await_start(self.client, self.name, topics, timeout).await?;
         if !missing.is_empty() {
             let lines = Vec::from_iter(missing.iter().map(|line| line.trim_end_matches('.'))).join(".\n  ");
             let (count, of) = (missing.len(), counted(topics.len(), "topic"));

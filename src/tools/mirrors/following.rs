@@ -22,6 +22,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const NOTICES_DELAY: Duration = Duration::from_secs(5);
 /// For so long the brokers that answer may not know of a command.
 const COMMAND_DELAY: Duration = Duration::from_secs(10);
+/// A report rounds the age of a round down to a multiple of this.
+const AGE_RESOLUTION: Duration = Duration::from_millis(1);
 
 /// A stop that was commanded.
 pub struct MirrorStop<'a> {
@@ -74,25 +76,25 @@ impl MirrorStop<'_> {
     }
 }
 
-/// Waits until each of the `topics` exists or has an error, at most until `timeout` after the start was `commanded`.
+/// Waits until each of the `topics` exists or has an error, at most for `timeout`. The start must be acknowledged.
 /// Returns the mirror with those that exist, and a sentence for each that does not.
 pub async fn await_start(
     client: &KafkaClient,
     mirror: &str,
     topics: &BTreeSet<String>,
-    (commanded, timeout): (Instant, Duration),
+    timeout: Duration,
 ) -> Result<(MirrorFacts, Vec<String>), String> {
     let (env, mut watch) = (client.env(), MirrorWatch::new(client, mirror));
-    let (mut last, mut round_seen) = (MirrorFacts::default(), None);
+    let (mut last, commanded, mut round_seen) = (MirrorFacts::default(), env.now(), None);
     let waiting = async {
         loop {
             let asked = env.now();
             last = watch.next(drop).await?;
             // The notices of a round before the command may name an obstacle that is gone.
             let answered = last.sync.as_ref().and_then(|sync| sync.answered_ms).map(Duration::from_millis);
-            round_seen = round_seen.or(answered.filter(|ago| *ago <= env.now() - commanded).map(|_| env.now()));
-            let has_later_round = |seen| answered.is_some_and(|ago| asked > seen + ago);
-            let are_fresh = round_seen.is_some_and(|seen| has_later_round(seen) || env.now() - seen >= NOTICES_DELAY);
+            let has_round_after = |moment: Instant| answered.is_some_and(|ago| asked > moment + ago + AGE_RESOLUTION);
+            round_seen = round_seen.or(has_round_after(commanded).then(|| env.now()));
+            let are_fresh = round_seen.is_some_and(|seen| has_round_after(seen) || env.now() - seen >= NOTICES_DELAY);
             if missing(&last, topics).all(|(_, error)| are_fresh && error.is_some()) {
                 return Ok::<(), String>(());
             }
