@@ -30,8 +30,15 @@ const WITH_LEADER_EPOCH: i16 = 9;
 const WITH_LAST_EPOCH: i16 = 12;
 const WITH_TOPIC_IDS: i16 = 13;
 
-/// While some partitions are behind, the others are asked for only so often.
-const IDLE_INTERVAL: Duration = Duration::from_millis(200);
+/// Idle partitions are fetched at an interval that grows with their number, because each fetch of them costs both
+/// clusters CPU time. Its maximum is well below `progress::SILENCE`, so that their lag stays known.
+const IDLE_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(30);
+const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(3);
+/// The shortest such interval while other partitions are behind.
+const IDLE_INTERVAL_MIN: Duration = Duration::from_millis(200);
+/// The fetches in between name at most this many partitions. The source limits the bytes and the disk time of a
+/// response, so naming all that are behind would cost time in proportion to the square of their number.
+const BEHIND_PARTITIONS_MAX: usize = 1024;
 /// The longest wait for followers, and the pause when nothing can be fetched.
 const PAUSE: Duration = Duration::from_millis(200);
 /// After a longer break, a topic that is fetched by its name may be another one.
@@ -42,17 +49,24 @@ const THROTTLE_MS_MAX: i32 = 60_000;
 /// Runs for ever.
 pub async fn run(shared: Arc<CopyShared>, leader: BrokerAddress, mut assigned: watch::Receiver<Arc<Vec<CopyItem>>>) {
     let (env, client) = (shared.link.env().clone(), shared.link.settings.client_of(leader));
-    let mut fetcher = SourceFetcher { shared: &shared, client, turn: 0, asked_all: None, answered: None };
+    let mut fetcher = SourceFetcher { shared: &shared, client, turn: 0, all_due: None, answered: None };
     loop {
         let items = assigned.borrow_and_update().clone();
-        let asked = fetcher.ready(&items).await;
+        let (asked, choice) = fetcher.choose(&items).await;
         if asked.is_empty() {
             env.timeout(PAUSE, assigned.changed()).await;
-        } else if let Err(why) = fetcher.fetch(&asked).await {
+        } else if let Err(why) = fetcher.fetch(&asked, choice).await {
             fetcher.answered = None;
             asked.iter().for_each(|asked| shared.retry(asked.item, why.clone()));
         }
     }
+}
+
+/// Which partitions a fetch names, of those that can be fetched.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum FetchChoice {
+    All,
+    Behind,
 }
 
 struct SourceFetcher<'a> {
@@ -60,13 +74,27 @@ struct SourceFetcher<'a> {
     client: KafkaClient,
     /// The source fills its response in order, so the place of the first partition moves on.
     turn: usize,
-    asked_all: Option<Instant>,
+    /// Until then, only partitions that are behind are fetched, if there are any.
+    all_due: Option<Instant>,
     answered: Option<Instant>,
 }
 
 impl SourceFetcher<'_> {
     /// The partitions of the next fetch.
-    async fn ready<'i>(&mut self, items: &'i [CopyItem]) -> Vec<AskedPartition<'i>> {
+    async fn choose<'i>(&mut self, items: &'i [CopyItem]) -> (Vec<AskedPartition<'i>>, FetchChoice) {
+        let began = self.shared.link.env().now();
+        if self.all_due > Some(began) {
+            let behind = self.ready(items, FetchChoice::Behind).await;
+            if !behind.is_empty() {
+                return (behind, FetchChoice::Behind);
+            }
+        }
+        self.all_due = Some(began + idle_interval(items.len()).max(IDLE_INTERVAL_MIN));
+        (self.ready(items, FetchChoice::All).await, FetchChoice::All)
+    }
+
+    /// The chosen partitions that can be fetched now, beginning with the one whose turn it is.
+    async fn ready<'i>(&self, items: &'i [CopyItem], choice: FetchChoice) -> Vec<AskedPartition<'i>> {
         let (link, began) = (&self.shared.link, self.shared.link.env().now());
         if !link.parts.partitions.log_dirs().full().is_empty() {
             items.iter().for_each(|item| item.progress.lock().error = Some("a disk on this broker is full".into()));
@@ -79,6 +107,9 @@ impl SourceFetcher<'_> {
                 (it.appended[0], it.not_before)
             };
             let Some(at) = item.partition.mirror_position().filter(|_| not_before < Some(began)) else { continue };
+            if choice == FetchChoice::Behind && !item.progress.lock().is_behind(at.from) {
+                continue;
+            }
             if at.high_watermark < awaited.min(at.from) {
                 let left = (began + PAUSE).saturating_duration_since(link.env().now());
                 if link.env().timeout(left, item.partition.committed(at.epoch, awaited)).await != Some(Ok(())) {
@@ -87,17 +118,14 @@ impl SourceFetcher<'_> {
                 }
             }
             asked.push(AskedPartition { item, at, place, names_last_epoch: false });
-        }
-        let is_behind = |asked: &AskedPartition<'_>| asked.item.progress.lock().is_behind(asked.at.from);
-        if self.asked_all.is_some_and(|at| began < at + IDLE_INTERVAL) && asked.iter().any(is_behind) {
-            asked.retain(is_behind);
-        } else {
-            self.asked_all = Some(began);
+            if choice == FetchChoice::Behind && asked.len() == BEHIND_PARTITIONS_MAX {
+                break;
+            }
         }
         asked
     }
 
-    async fn fetch(&mut self, asked: &[AskedPartition<'_>]) -> Result<(), String> {
+    async fn fetch(&mut self, asked: &[AskedPartition<'_>], choice: FetchChoice) -> Result<(), String> {
         let (link, began) = (&self.shared.link, self.shared.link.env().now());
         let served = self.client.versions(Destination::Any).await?;
         let newest = served.get(&(ApiKey::Fetch as i16)).map_or(0, |versions| *versions.end());
@@ -106,18 +134,23 @@ impl SourceFetcher<'_> {
         let asked: Vec<_> = asked.iter().map(|asked| with_last_epoch(*asked, version)).collect();
         let response = self.client.send(Destination::Any, version..=version, &self.request(&asked, version)).await?;
         Refusal::check(response.error_code, "Fetch").map_err(|refused| refused.to_string())?;
-        if version < WITH_TOPIC_IDS && self.answered.is_none_or(|at| began > at + NAME_LIFETIME) {
+        let follows_break = self.answered.is_none_or(|at| began > at + NAME_LIFETIME);
+        if version < WITH_TOPIC_IDS && follows_break {
             self.check_names(&asked).await?;
         }
         let throttled =
             Duration::from_millis(response.throttle_time_ms.clamp(0, THROTTLE_MS_MAX).unsigned_abs().into());
-        let throttled_until = link.env().now() + throttled;
+        let mut next_at = link.env().now() + throttled;
         let is_sound = response.responses.iter().flat_map(|it| &it.partitions).all(|it| it.error_code == 0);
         let bytes = self.apply(&asked, response, version).await;
-        self.answered = is_sound.then(|| link.env().now());
+        // After a break, the names of the topics that this fetch left out have yet to be checked.
+        self.answered = (is_sound && (choice == FetchChoice::All || !follows_break)).then(|| link.env().now());
         self.shared.pay(bytes, began).await;
-        if link.env().now() < throttled_until {
-            link.env().sleep_until(throttled_until).await;
+        if bytes == 0 {
+            next_at = next_at.max(began + idle_interval(asked.len()));
+        }
+        if link.env().now() < next_at {
+            link.env().sleep_until(next_at).await;
         }
         Ok(())
     }
@@ -192,6 +225,10 @@ impl SourceFetcher<'_> {
         round.finish().await;
         bytes
     }
+}
+
+fn idle_interval(partitions: usize) -> Duration {
+    IDLE_INTERVAL_PER_PARTITION.saturating_mul(u32::try_from(partitions).unwrap_or(u32::MAX)).min(IDLE_INTERVAL_MAX)
 }
 
 fn with_last_epoch(asked: AskedPartition<'_>, version: i16) -> AskedPartition<'_> {

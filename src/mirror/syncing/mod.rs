@@ -68,9 +68,17 @@ pub async fn run(link: Arc<MirrorLink>) {
         };
         link.status.sync.lock().get_or_insert_default().stop_waits_for = waits_for;
         env.sleep(STOPPING_PAUSE).await;
-        if !goals.is_stopping {
-            let pause = link.refresh_interval().max(PAUSE_MAX.min((env.now() - began) * PAUSE_PER_ROUND));
-            env.timeout(pause, images.wait_for(|image| SyncGoals::of(image, &link.name) != goals)).await;
+        let pause = PAUSE_MAX.min((env.now() - began) * PAUSE_PER_ROUND);
+        let next_round_due = async {
+            match goals.is_stopping {
+                true => syncer.stop.await_copy(&link, &syncer.local, pause).await,
+                false => env.sleep(link.refresh_interval().max(pause)).await,
+            }
+        };
+        tokio::select! {
+            biased;
+            _ = images.wait_for(|image| SyncGoals::of(image, &link.name) != goals) => {}
+            () = next_round_due => {}
         }
     }
 }
@@ -79,8 +87,9 @@ pub async fn run(link: Arc<MirrorLink>) {
 #[derive(PartialEq, Eq)]
 struct SyncGoals {
     definition: MirrorDefinition,
-    /// The topics that are not stopped.
+    /// The topics that are not stopped, and those of them that are stopping.
     closed: usize,
+    stopping: usize,
     is_stopping: bool,
     is_forced: bool,
     failbacks: Vec<FailbackPhase>,
@@ -95,7 +104,8 @@ impl SyncGoals {
         let is_stopping = all().any(|(state, _)| state == MirrorState::Stopping);
         let is_forced = all().any(|state| state == (MirrorState::Stopping, true));
         let failbacks = failback::running(image, mirror).map(|(_, it)| it.phase).collect();
-        SyncGoals { closed: states.len(), is_stopping, is_forced, failbacks, definition }
+        let stopping = states.iter().filter(|(state, _)| *state == MirrorState::Stopping).count();
+        SyncGoals { closed: states.len(), stopping, is_stopping, is_forced, failbacks, definition }
     }
 }
 
@@ -116,10 +126,8 @@ impl MirrorSyncer<'_> {
     async fn round(&mut self, goals: &SyncGoals) -> Option<MirrorNotice> {
         let link = self.link;
         if goals.is_forced {
+            self.stop = DrainedStop::default();
             return stop::force(link, &self.local, &mut self.groups).await.err();
-        }
-        if goals.is_stopping {
-            self.stop.await_copy(link, &self.local).await;
         }
         let view = SourceView::of(link, &link.source, None).await;
         let view = match Notices::of(Area::Source).publish_result(link, view) {

@@ -20,9 +20,8 @@ use ottla_client::{Destination, KafkaClient, PartitionName, is_retriable};
 use ottla_config::queues::{DELAY_TARGET, delay_target};
 use ottla_metadata::{ClusterImage, Failback, MirrorChange, MirroredTopic, ResourceKind};
 
-/// A stop watches at most this many of the partitions that are still being copied, for at most this time.
+/// A stop watches at most this many of the partitions that are still being copied.
 const WATCHED_MAX: usize = 64;
-const WATCH_TIMEOUT: Duration = Duration::from_secs(2);
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A stop that waits for its source.
@@ -35,9 +34,10 @@ pub struct DrainedStop {
 }
 
 impl DrainedStop {
-    /// Waits while the next check would fail because the copy is incomplete. A check requests the offsets of all
-    /// partitions, so repeating it during the whole copy would cost time in proportion to the square of their number.
-    pub async fn await_copy(&mut self, link: &MirrorLink, local: &KafkaClient) {
+    /// Waits, at most for `timeout`, while the next check would fail because the copy is incomplete. A check requests
+    /// the offsets of all partitions, so repeating it during the whole copy would cost time in proportion to the square
+    /// of their number.
+    pub async fn await_copy(&mut self, link: &MirrorLink, local: &KafkaClient, timeout: Duration) {
         let (env, mut behind) = (link.env(), std::mem::take(&mut self.behind));
         let watching = async {
             while !behind.is_empty() {
@@ -48,7 +48,7 @@ impl DrainedStop {
                 }
             }
         };
-        env.timeout(WATCH_TIMEOUT, Box::pin(watching)).await;
+        env.timeout(timeout, Box::pin(watching)).await;
     }
 
     /// Fails unless the source has been quiet for `ottla.mirror.stop.quiet.ms`, has no open transaction, and all of it

@@ -16,14 +16,16 @@ const PAUSE_MIN: Duration = Duration::from_millis(100);
 const PAUSE_MAX: Duration = Duration::from_secs(2);
 /// A report walks all partitions, so the pause is this many times as long as the answer took.
 const PAUSE_FACTOR: u32 = 5;
+/// For very large mirrors, the longest pause grows with their partitions.
+const PAUSE_PER_PARTITION: Duration = Duration::from_micros(100);
 /// After so long a broker that hangs is left for the next.
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 /// How long a round of syncing may take to replace the notices about topics, if no later round shows that it has.
 const NOTICES_DELAY: Duration = Duration::from_secs(5);
-/// For so long the brokers that answer may not know of a command.
-const COMMAND_DELAY: Duration = Duration::from_secs(10);
 /// A report rounds the age of a round down to a multiple of this.
 const AGE_RESOLUTION: Duration = Duration::from_millis(1);
+/// For so long the brokers that answer may not know of a command.
+const COMMAND_DELAY: Duration = Duration::from_secs(10);
 
 /// A stop that was commanded.
 pub struct MirrorStop<'a> {
@@ -138,7 +140,10 @@ impl<'a> MirrorWatch<'a> {
             env.sleep(self.pause).await;
             let asked = env.now();
             let answer = self.client.mirrors().await;
-            self.pause = ((env.now() - asked) * PAUSE_FACTOR).clamp(PAUSE_MIN, PAUSE_MAX);
+            let topics = answer.iter().flat_map(|all| &all.mirrors).flat_map(|mirror| &mirror.topics);
+            let partitions = u32::try_from(topics.map(|it| it.partitions.len()).sum::<usize>()).unwrap_or(u32::MAX);
+            let longest = PAUSE_MAX.max(PAUSE_PER_PARTITION * partitions);
+            self.pause = ((env.now() - asked) * PAUSE_FACTOR).clamp(PAUSE_MIN, longest);
             match answer {
                 Ok(all) if all.metadata_offset < self.metadata_offset => {}
                 Ok(all) => {
