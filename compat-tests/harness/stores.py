@@ -9,10 +9,10 @@ LIMIT_S = 90
 KEY = ("-newkey", "ec", "-pkeyopt", "ec_paramgen_curve:prime256v1", "-nodes")
 
 
-def run(*command, env=None, text=None, limit_s=LIMIT_S):
+def run(*command, env=None, text=None):
     """Runs a program; its exit code and what it said."""
     done = subprocess.run([str(part) for part in command], env={**os.environ, **(env or {})}, input=text, text=True,
-                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=limit_s, check=False)
+                          stdout=subprocess.PIPE, stderr=subprocess.STDOUT, timeout=LIMIT_S, check=False)
     return done.returncode, done.stdout
 
 

@@ -14,7 +14,7 @@ from harness.report import Report
 from harness.stores import must
 
 RECORD_BYTES = 1000
-COMMAND_LIMIT_S = 600
+SMALL_RECORD_BYTES = 100
 # CPU time is compared, with a fifth for noise. It includes the polling of every partition while the stop waits.
 RATIO_MAX = 12
 # Less than the larger topic holds.
@@ -28,6 +28,7 @@ class Job:
     topics: int
     partitions: int
     topic_bytes: int
+    record_bytes: int = RECORD_BYTES
     memory_bytes: int = MEMORY_BYTES
 
 
@@ -43,14 +44,14 @@ class Cost:
 def order(broker: Broker, *words: object) -> str:
     """Gives an order to the mirror."""
     return must(os.environ["OTTLA_BIN"], "cluster-mirrors", *words, "--mirror", "old", "--bootstrap-server",
-                broker.bootstrap, limit_s=COMMAND_LIMIT_S)
+                broker.bootstrap)
 
 
 def copy(source: Broker, name: str, job: Job) -> Cost:
     """Fills new topics, and mirrors them into a new broker."""
     for number in range(job.topics):
         load.create_topic(source.bootstrap, f"{name}-{number}", job.partitions)
-        records = load.fill(source.bootstrap, f"{name}-{number}", job.partitions, job.topic_bytes, RECORD_BYTES)
+        records = load.fill(source.bootstrap, f"{name}-{number}", job.partitions, job.topic_bytes, job.record_bytes)
     file = source.work / "source.properties"
     file.write_text(f"bootstrap.servers={source.bootstrap}\n")
     settings = {"ottla.memory.bytes": str(job.memory_bytes), "ottla.mirror.stop.quiet.ms": "0"}
@@ -87,8 +88,10 @@ def test_ten_times_the_data(work: Path, report: Report, is_full: bool) -> None:
 
 
 def test_ten_times_the_partitions(work: Path, report: Report, is_full: bool) -> None:
-    """With --full, neither job fits into the tail cache, and neither ends before the stop's first attempt."""
-    topics, partitions = (10, 1000) if is_full else (1, 200)
-    size = partitions * 5 * RECORD_BYTES
-    large_memory_bytes = 10 * MEMORY_BYTES if is_full else MEMORY_BYTES
-    compare(work, report, Job(topics, partitions, size), Job(10 * topics, partitions, size, large_memory_bytes))
+    """Both jobs are served from memory. If only the larger one waited for the disk, the ratio would measure that."""
+    topics, partitions = (2, 1000) if is_full else (1, 200)
+    size = partitions * SMALL_RECORD_BYTES
+    memory_bytes = 2 * MEMORY_BYTES if is_full else MEMORY_BYTES
+    small_job, large_job = (Job(count, partitions, size, SMALL_RECORD_BYTES, memory_bytes)
+                            for count in (topics, 10 * topics))
+    compare(work, report, small_job, large_job)
