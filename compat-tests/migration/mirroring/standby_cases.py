@@ -347,11 +347,62 @@ def test_logs_differ_before_the_failover(work: Path) -> None:
         assert source.values("orders") == ["common"] * 2 + ["copied"] * 3
 
 
+def overlap_epochs(mirror: Mirror, topic: str) -> None:
+    """Raises the primary's leader epoch above the standby's, and writes a record in that epoch."""
+    while mirror.source.layout(topic)[0]["leader_epoch"] <= mirror.target.layout(topic)[0]["leader_epoch"]:
+        mirror.source.hand_over(topic)
+    send(mirror.source.producer(), topic, ["diverged"], key="alice")
+
+
+def assert_failback_refused(back: Mirror, topic: str, file: Path) -> None:
+    """The failback is rejected because of an erasure, and saves no record."""
+    back.order("--failback", "--topics", topic, "--save", file, "--timeout", "2s", code=1)
+    back.await_notice(f"cannot fail back {topic}: the leader epochs")
+    assert not file.exists() or not saved(file)
+
+
+def test_erasure_while_a_failback_waits_to_save(work: Path) -> None:
+    """The epochs overlap, and the standby erases a key only after the failback has begun."""
+    theirs = site(work / "source", 2)
+    with stage(work, theirs) as (source, _target, mirror):
+        source.create("orders")
+        send(source.producer(), "orders", ["common"], key="alice")
+        mirror.start()
+        mirror.await_level("orders")
+        mirror.stop("--force")
+        overlap_epochs(mirror, "orders")
+        back = reverse(mirror, theirs)
+        back.order("--failback", code=1)
+        back.await_notice("Save those records first", topic="orders")
+        erase(mirror.site, "orders", "alice")
+        back.await_notice("cannot fail back orders: the leader epochs")
+        assert_failback_refused(back, "orders", work / "orders.jsonl")
+
+
+def test_erasure_that_a_running_mirror_passes_over(work: Path) -> None:
+    """One topic has failed over. The primary's erasure in it would also remove the standby's newer records."""
+    theirs = site(work / "source", 2)
+    with stage(work, theirs) as (source, target, mirror):
+        for topic in ("orders", "other"):
+            source.create(topic)
+            send(source.producer(), topic, ["common"], key="alice")
+        mirror.start()
+        mirror.await_level("orders", "other")
+        mirror.stop("--force", "--topics", "orders")
+        overlap_epochs(mirror, "orders")
+        for topic in ("orders", "other"):
+            erase(theirs, topic, "alice")
+        until("the mirror has seen both jobs", lambda: not target.values("other"))
+        send(target.producer(), "orders", ["returned"], key="alice")
+        assert_failback_refused(reverse(mirror, theirs), "orders", work / "orders.jsonl")
+
+
 def test_erasures_across_overlapping_epochs(work: Path) -> None:
     """The primary's epochs pass the standby's. An erasure on either side would then remove the wrong records."""
     theirs = site(work / "source", 2)
     with stage(work, theirs) as (source, target, mirror):
-        erased_at = {"first": theirs, "second": mirror.site}
+        # The standby's job comes first: the new mirror back repeats it right after the first refusal.
+        erased_at = {"first": mirror.site, "second": theirs}
         for topic in erased_at:
             source.create(topic)
             send(source.producer(), topic, ["common"], key="alice")
@@ -360,15 +411,11 @@ def test_erasures_across_overlapping_epochs(work: Path) -> None:
         mirror.stop("--force")
         back = reverse(mirror, theirs)
         for topic, cluster in erased_at.items():
-            while source.layout(topic)[0]["leader_epoch"] <= target.layout(topic)[0]["leader_epoch"]:
-                source.hand_over(topic)
-            send(source.producer(), topic, ["diverged"], key="alice")
+            overlap_epochs(mirror, topic)
             erase(cluster, topic, "alice")
             send(target.producer(), topic, ["returned"], key="alice")
             file = work / f"{topic}.jsonl"
-            back.order("--failback", "--topics", topic, "--save", file, "--timeout", "2s", code=1)
-            back.await_notice(f"cannot fail back {topic}: the leader epochs")
-            assert not file.exists() or not saved(file)
+            assert_failback_refused(back, topic, file)
             if cluster is theirs:
                 erase(mirror.site, topic, "alice")
                 send(target.producer(), topic, ["returned"], key="alice")

@@ -27,10 +27,7 @@ pub async fn check(
     mut cuts: PartitionEnds,
     takeover: &Takeover,
 ) -> Result<BTreeMap<PartitionName, DivergedEpochs>, String> {
-    let ends = known_ends(local, &Vec::from_iter(cuts.keys().cloned())).await;
-    if let Some(name) = cuts.keys().find(|name| !ends.contains_key(name)) {
-        return Err(format!("the end offset of {name} in this cluster is unknown"));
-    }
+    let ends = local_ends(local, &cuts).await?;
     let common = cuts.iter().map(|(name, cut)| (name.clone(), ends[name].min(*cut))).filter(|(_, end)| *end > 0);
     let mut different = BTreeMap::<String, Vec<PartitionIndex>>::new();
     for (name, agrees) in check_last_batches(link, local, common.collect()).await {
@@ -43,6 +40,17 @@ pub async fn check(
         let edit = MirrorEdit::DivergedEntirely(different.into_iter().collect());
         edit_mirror(&link.parts.metadata, &link.name, edit).await.map_err(|why| why.to_string())?;
     }
+    epochs(link, local, &cuts, takeover).await
+}
+
+/// The epochs of partitions whose `cuts` are checked.
+pub async fn epochs(
+    link: &MirrorLink,
+    local: &KafkaClient,
+    cuts: &PartitionEnds,
+    takeover: &Takeover,
+) -> Result<BTreeMap<PartitionName, DivergedEpochs>, String> {
+    let ends = local_ends(local, cuts).await?;
     let diverged = Vec::from_iter(ends.clone().into_iter().filter(|(name, end)| *end > cuts[name]));
     let last_epochs = last_epochs(link, local, &diverged).await?;
     let mut epochs = BTreeMap::new();
@@ -54,4 +62,12 @@ pub async fn check(
         }
     }
     Ok(epochs)
+}
+
+async fn local_ends(local: &KafkaClient, cuts: &PartitionEnds) -> Result<PartitionEnds, String> {
+    let ends = known_ends(local, &Vec::from_iter(cuts.keys().cloned())).await;
+    match cuts.keys().find(|name| !ends.contains_key(name)) {
+        Some(name) => Err(format!("the end offset of {name} in this cluster is unknown")),
+        None => Ok(ends),
+    }
 }

@@ -49,6 +49,33 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     notices.publish(link)
 }
 
+/// The source's jobs in the topics of a failback.
+#[derive(Default)]
+pub struct SourceErasures {
+    salts: BTreeSet<u128>,
+    /// Why the failback must not continue.
+    pub conflict: Option<String>,
+}
+
+/// Checks every job, also those that this cluster has: an ordinary round may have repeated one unchecked.
+pub async fn survey(
+    link: &MirrorLink,
+    topics: &[String],
+    epochs: &BTreeMap<PartitionName, DivergedEpochs>,
+) -> Result<SourceErasures, String> {
+    let mut found = SourceErasures::default();
+    let look = |job: &JobDetails| {
+        let salt = from_hex(&job.salt);
+        found.salts.extend(salt);
+        if found.conflict.is_none() && salt.is_some() && misses_diverged(job, epochs) {
+            found.conflict =
+                Some(overlap(job, "of the source cluster would fail to erase records that exist only in this cluster"));
+        }
+    };
+    for_each_job(&link.source, topics, look).await?;
+    Ok(found)
+}
+
 /// For a failback of these topics: repeats all erasures of the source. Those of this cluster that the source never saw,
 /// by the notes of its mirrors, return from the archive, so that they filter what is copied.
 pub async fn exchange(
@@ -58,21 +85,11 @@ pub async fn exchange(
     copies: &[String],
     epochs: &BTreeMap<PartitionName, DivergedEpochs>,
 ) -> Result<(), String> {
-    let own = BTreeSet::from_iter(salts(local, &topics).await?.into_iter().map(|(_, salt)| salt));
-    let (mut shared, mut conflict) = (BTreeSet::new(), None);
-    let look = |job: &JobDetails| {
-        let salt = from_hex(&job.salt);
-        shared.extend(salt);
-        if conflict.is_none() && salt.is_some_and(|salt| !own.contains(&salt)) && misses_diverged(job, epochs) {
-            conflict =
-                Some(overlap(job, "of the source cluster would fail to erase records that exist only in this cluster"));
-        }
-    };
-    for_each_job(&link.source, &topics, look).await?;
+    let SourceErasures { salts: shared, conflict } = survey(link, &topics, epochs).await?;
     conflict.map_or(Ok(()), Err)?;
     repeat(link, local, (0, topics.clone()), false).await?;
     let after = copies.iter().filter_map(|note| parse_last(note)).map(|(id, _)| id).min().unwrap_or(0);
-    let (mut asked, mut unshared) = (with_hashes(after, topics), made(link, UNSHARED));
+    let (mut asked, mut unshared) = (with_hashes(0, topics), made(link, UNSHARED));
     let latest = link.parts.metadata.image().orders.latest();
     loop {
         let JobPage { orders: jobs, next, .. } = page(local, &asked).await?;
@@ -86,8 +103,11 @@ pub async fn exchange(
                     "of this cluster would also erase newer records when they are copied from the source",
                 ));
             }
-            link.parts.metadata.give_order(new).await.map_err(|why| format!("erasure job {}: {why}", job.id))?;
-            unshared.insert(format!("{UNSHARED}{}", job.topic));
+            // Older jobs are checked too: the source's mirror passes over those of topics that it has stopped.
+            if job.id > after {
+                link.parts.metadata.give_order(new).await.map_err(|why| format!("erasure job {}: {why}", job.id))?;
+                unshared.insert(format!("{UNSHARED}{}", job.topic));
+            }
         }
         let Some(next) = next.filter(|next| (asked.after + 1..latest).contains(next)) else { break };
         asked.after = next;

@@ -46,6 +46,18 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
         }
         cuts
     };
+    // The operator may take long to save, and the source may erase meanwhile.
+    let recheck = async {
+        if within(Saving).next().is_some() {
+            let epochs = divergence::epochs(link, local, &cuts(Saving), &takeover().await?).await?;
+            if let Some(conflict) = erasures::survey(link, &names(Saving), &epochs).await?.conflict {
+                next(Saving, Erasing).await?;
+                return Err(conflict);
+            }
+        }
+        Ok::<(), String>(())
+    };
+    Box::pin(recheck).await.unwrap_or_else(|why| notices.fail(None, why));
     let steps = async {
         if within(Erasing).next().is_some() {
             let takeover = takeover().await?;
