@@ -7,6 +7,7 @@ from mirror import site, stage
 from proxy import Proxy
 from side import send
 
+from harness import load
 from harness.waiting import LIMIT_S, until
 
 LARGE_BYTES = 12 << 20
@@ -29,6 +30,17 @@ def test_batch_above_every_limit(work: Path) -> None:
         mirror.await_level("large")
         target.hand_over("large")
         mirror.await_same("large")
+
+
+def test_more_partitions_behind_than_a_fetch_names(work: Path) -> None:
+    """A response has room for 30 of them, and a fetch that catches up names 1,024. None is left out."""
+    partitions, record_bytes = 2500, 1000
+    with stage(work) as (source, _target, mirror):
+        source.create("wide", partitions)
+        load.fill(source.nodes[0].bootstrap, "wide", partitions, partitions * record_bytes, record_bytes)
+        mirror.start(f"fetch.response.max.bytes={32 * record_bytes}")
+        mirror.stop()
+        assert [it["stop_offset"] for it in mirror.partitions("wide")] == [1] * partitions
 
 
 def test_wrong_crc(work: Path) -> None:
