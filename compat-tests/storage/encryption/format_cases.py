@@ -3,6 +3,7 @@
 `format-3.tar.xz` is from `928d2afa`: `OTTLA_BIN=… python format_cases.py`, with compat-tests in PYTHONPATH.
 """
 
+import shutil
 import tarfile
 import tempfile
 from pathlib import Path
@@ -28,8 +29,7 @@ def sample_broker(work: Path) -> Broker:
 
 def test_format_3_opens(work: Path) -> None:
     broker = sample_broker(work)
-    with tarfile.open(SAMPLE) as sample:
-        sample.extractall(broker.data, filter="data")
+    shutil.unpack_archive(SAMPLE, broker.data)
     with broker:
         assert [record[1:] for record in read(broker.bootstrap, "t")] == RECORDS[:STORED]
         send(producer(broker.bootstrap), "t", RECORDS[STORED:])

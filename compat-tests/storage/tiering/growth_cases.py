@@ -88,8 +88,7 @@ def test_old_bucket_is_indexed_under_kills(work: Path) -> None:
     A backup from before the upgrade was finalized cannot read that bucket, so it must not promise a rollback.
     """
     with tiered(work, "folder", starts=False, settings=FEW_RUNS) as bed:
-        with tarfile.open(OLD_TIER) as archive:
-            archive.extractall(work, filter="data")
+        shutil.unpack_archive(OLD_TIER, work)
         (node,) = bed.nodes
         node.settings["ottla.encryption.root.key"] = f"file:{work / 'root.key'}"
         for topic, book in json.loads((work / "books.json").read_text()).items():
