@@ -31,7 +31,7 @@ const WITH_LAST_EPOCH: i16 = 12;
 const WITH_TOPIC_IDS: i16 = 13;
 
 /// Idle partitions are fetched at an interval that grows with their number, because each fetch of them costs both
-/// clusters CPU time. Its maximum is well below `progress::SILENCE`, so that their lag stays known.
+/// clusters CPU time. Its maximum is below `progress::SILENCE`, after which their lag is reported as unknown.
 const IDLE_INTERVAL_PER_PARTITION: Duration = Duration::from_micros(30);
 const IDLE_INTERVAL_MAX: Duration = Duration::from_secs(3);
 /// The shortest such interval while other partitions are behind.
