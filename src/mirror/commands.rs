@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::link::{MirrorLink, MirrorParts};
 use crate::settings::MirrorSettings;
 use crate::source::SourceView;
-use crate::syncing::note_older_denials;
+use crate::syncing::{check_again, note_older_denials};
 use ottla_admin::mirrors::{FailbackPhase, MirrorAction, MirrorCommand, MirrorSource, MirrorState, TopicPatterns};
 use ottla_admin::standby::{TakenTopic, Takeover, TakeoverInquiry};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -89,7 +89,7 @@ async fn forget_deleted(parts: &MirrorParts, mirror: &str, names: &[String]) -> 
 }
 
 /// Closes the matching topics that the source has taken over from this cluster.
-async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) -> Result<(), ApiError> {
+async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatterns) -> Result<(), ApiError> {
     let (image, choice) = (parts.metadata.image(), NameChoice::of_topics(patterns).map_err(invalid)?);
     let definition = MirrorDefinition::of(&image, mirror).unwrap_or_default();
     if definition.state == MirrorState::Stopping {
@@ -136,6 +136,9 @@ async fn fail_back(parts: &MirrorParts, mirror: &str, patterns: &TopicPatterns) 
             "failback requires this version of Ottla on every broker, but querying broker {node} failed: {why}"
         )));
     }
+    let link = MirrorLink::new(parts, mirror, &definition, &Arc::default()).map_err(invalid)?;
+    let names = topics.iter().map(|it| it.name.clone()).collect();
+    Box::pin(check_again(&link, &local, &names)).await.map_err(invalid)?;
     edit_mirror(&parts.metadata, mirror, MirrorEdit::FailBack(topics)).await
 }
 

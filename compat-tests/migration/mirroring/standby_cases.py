@@ -361,8 +361,9 @@ def assert_failback_refused(back: Mirror, topic: str, file: Path) -> None:
     assert not file.exists() or not saved(file)
 
 
-def test_erasure_while_a_failback_waits_to_save(work: Path) -> None:
-    """The epochs overlap, and the standby erases a key only after the failback has begun."""
+@pytest.mark.parametrize("eraser", ["standby", "primary"])
+def test_erasure_while_a_failback_waits_to_save(work: Path, eraser: str) -> None:
+    """The epochs overlap, and a key is erased only after the failback has begun."""
     theirs = site(work / "source", 2)
     with stage(work, theirs) as (source, _target, mirror):
         source.create("orders")
@@ -374,9 +375,29 @@ def test_erasure_while_a_failback_waits_to_save(work: Path) -> None:
         back = reverse(mirror, theirs)
         back.order("--failback", code=1)
         back.await_notice("Save those records first", topic="orders")
-        erase(mirror.site, "orders", "alice")
-        back.await_notice("cannot fail back orders: the leader epochs")
-        assert_failback_refused(back, "orders", work / "orders.jsonl")
+        erase(theirs if eraser == "primary" else mirror.site, "orders", "alice")
+        file = work / "orders.jsonl"
+        assert "cannot fail back orders: the leader epochs" in back.order("--failback", "--save", file, code=1)
+        assert not file.exists()
+
+
+def test_skipped_erasure_is_reported(work: Path) -> None:
+    """One topic has failed over, so the standby's mirror skips an erasure in it. The epochs do not overlap."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, target, mirror):
+        for topic in ("orders", "other"):
+            source.create(topic)
+            send(source.producer(), topic, ["common"], key="alice")
+        mirror.start()
+        mirror.await_level("orders", "other")
+        mirror.stop("--force", "--topics", "orders")
+        for topic in ("orders", "other"):
+            erase(theirs, topic, "alice")
+        until("the mirror has seen both jobs", lambda: not target.values("other"))
+        back = reverse(mirror, theirs)
+        back.order("--failback", "--topics", "orders")
+        assert "topic orders: the source missed an erasure" in back.stop("--topics", "orders")
+        assert not source.values("orders")
 
 
 def test_erasure_that_a_running_mirror_passes_over(work: Path) -> None:
@@ -444,6 +465,35 @@ def test_acl_of_both_clusters_is_revoked(work: Path) -> None:
         back.order("--failback")
         back.stop()
         assert "leaver" not in theirs.ottla("acls") and "stayer" in theirs.ottla("acls")
+
+
+def test_start_instead_of_a_failback(work: Path) -> None:
+    """The topic is deleted and copied again. The ACLs and users that either cluster has revoked stay revoked."""
+    theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
+    with stage(work, theirs, ours) as (source, _target, mirror):
+        source.create("orders")
+        source.write("orders", value="common")
+        for user in ("early", "late", "stayer"):
+            theirs.ottla("users", "create", user, given=b"a-password\n")
+            theirs.allow(user, "READ", "GROUP")
+        mirror.start()
+        until("the users", lambda: "stayer" in ours.ottla("users") and "stayer" in ours.ottla("acls"))
+        diverge(mirror, "orders")
+        revoke = ("acls", "remove", "--yes", "--operation", "read", "--group", "*", "--principal")
+        for cluster, user in ((theirs, "early"), (ours, "late")):
+            cluster.ottla(*revoke, f"User:{user}")
+            cluster.ottla("users", "delete", user, "--yes")
+        back = reverse(mirror, theirs)
+        back.order("--failback", code=1)
+        back.stop("--force", "--topics", "orders")
+        source.delete("orders")
+        back.order("--start", "--topics", "orders")
+        back.begin_stop()
+        back.await_obstacle("before the failover")
+        ours.ottla(*revoke, "User:early")
+        back.stop()
+        for listing in (theirs.ottla("users"), theirs.ottla("acls")):
+            assert "stayer" in listing and "early" not in listing and "late" not in listing, listing
 
 
 def follow(heading: str, folder: Path) -> str:

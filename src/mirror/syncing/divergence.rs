@@ -40,7 +40,7 @@ pub async fn check(
         let edit = MirrorEdit::DivergedEntirely(different.into_iter().collect());
         edit_mirror(&link.parts.metadata, &link.name, edit).await.map_err(|why| why.to_string())?;
     }
-    epochs(link, local, &cuts, takeover).await
+    epochs_up_to(link, local, &cuts, ends, takeover).await
 }
 
 /// The epochs of partitions whose `cuts` are checked.
@@ -50,7 +50,16 @@ pub async fn epochs(
     cuts: &PartitionEnds,
     takeover: &Takeover,
 ) -> Result<BTreeMap<PartitionName, DivergedEpochs>, String> {
-    let ends = local_ends(local, cuts).await?;
+    epochs_up_to(link, local, cuts, local_ends(local, cuts).await?, takeover).await
+}
+
+async fn epochs_up_to(
+    link: &MirrorLink,
+    local: &KafkaClient,
+    cuts: &PartitionEnds,
+    ends: PartitionEnds,
+    takeover: &Takeover,
+) -> Result<BTreeMap<PartitionName, DivergedEpochs>, String> {
     let diverged = Vec::from_iter(ends.clone().into_iter().filter(|(name, end)| *end > cuts[name]));
     let last_epochs = last_epochs(link, local, &diverged).await?;
     let mut epochs = BTreeMap::new();

@@ -49,33 +49,6 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     notices.publish(link)
 }
 
-/// The source's jobs in the topics of a failback.
-#[derive(Default)]
-pub struct SourceErasures {
-    salts: BTreeSet<u128>,
-    /// Why the failback must not continue.
-    pub conflict: Option<String>,
-}
-
-/// Checks every job, also those that this cluster has: an ordinary round may have repeated one unchecked.
-pub async fn survey(
-    link: &MirrorLink,
-    topics: &[String],
-    epochs: &BTreeMap<PartitionName, DivergedEpochs>,
-) -> Result<SourceErasures, String> {
-    let mut found = SourceErasures::default();
-    let look = |job: &JobDetails| {
-        let salt = from_hex(&job.salt);
-        found.salts.extend(salt);
-        if found.conflict.is_none() && salt.is_some() && misses_diverged(job, epochs) {
-            found.conflict =
-                Some(overlap(job, "of the source cluster would fail to erase records that exist only in this cluster"));
-        }
-    };
-    for_each_job(&link.source, topics, look).await?;
-    Ok(found)
-}
-
 /// For a failback of these topics: repeats all erasures of the source. Those of this cluster that the source never saw,
 /// by the notes of its mirrors, return from the archive, so that they filter what is copied.
 pub async fn exchange(
@@ -85,12 +58,12 @@ pub async fn exchange(
     copies: &[String],
     epochs: &BTreeMap<PartitionName, DivergedEpochs>,
 ) -> Result<(), String> {
-    let SourceErasures { salts: shared, conflict } = survey(link, &topics, epochs).await?;
-    conflict.map_or(Ok(()), Err)?;
+    let shared = survey(link, &topics, epochs).await?;
     repeat(link, local, (0, topics.clone()), false).await?;
     let after = copies.iter().filter_map(|note| parse_last(note)).map(|(id, _)| id).min().unwrap_or(0);
     let (mut asked, mut unshared) = (with_hashes(0, topics), made(link, UNSHARED));
-    let latest = link.parts.metadata.image().orders.latest();
+    let image = link.parts.metadata.image();
+    let latest = image.orders.latest();
     loop {
         let JobPage { orders: jobs, next, .. } = page(local, &asked).await?;
         for job in jobs.iter().filter(|job| job.id <= latest) {
@@ -103,8 +76,9 @@ pub async fn exchange(
                     "of this cluster would also erase newer records when they are copied from the source",
                 ));
             }
-            // Older jobs are checked too: the source's mirror passes over those of topics that it has stopped.
-            if job.id > after {
+            // The source's mirror skips the jobs of topics that it has stopped, and still advances `after`.
+            let note = MirroredTopic::named(&image, &job.topic);
+            if job.id > after || note.is_some_and(|note| job.given_ms >= note.caught_up_ms) {
                 link.parts.metadata.give_order(new).await.map_err(|why| format!("erasure job {}: {why}", job.id))?;
                 unshared.insert(format!("{UNSHARED}{}", job.topic));
             }
@@ -113,6 +87,26 @@ pub async fn exchange(
         asked.after = next;
     }
     note(link, UNSHARED, unshared.into_iter()).await
+}
+
+/// Returns the salts of the source's jobs, or why the failback must not continue. It also checks the jobs that this
+/// cluster has: an ordinary round may have repeated one unchecked.
+async fn survey(
+    link: &MirrorLink,
+    topics: &[String],
+    epochs: &BTreeMap<PartitionName, DivergedEpochs>,
+) -> Result<BTreeSet<u128>, String> {
+    let (mut salts, mut conflict) = (BTreeSet::new(), None);
+    let look = |job: &JobDetails| {
+        let salt = from_hex(&job.salt);
+        salts.extend(salt);
+        if conflict.is_none() && salt.is_some() && misses_diverged(job, epochs) {
+            conflict =
+                Some(overlap(job, "of the source cluster would fail to erase records that exist only in this cluster"));
+        }
+    };
+    for_each_job(&link.source, topics, look).await?;
+    conflict.map_or(Ok(salts), Err)
 }
 
 /// True for a job that the source gave after the failover, if a diverged record here lies beyond its reach.

@@ -1,15 +1,16 @@
 //! The steps of a failback that concern the whole cluster: erasures before the diverged records are saved, and groups,
 //! ACLs, quotas and users before they are dropped.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
+use super::access::TAKE_BACK_DUE;
 use super::notices::{Area, Notices};
 use super::{access, divergence, erasures, topic_settings};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_admin::mirrors::FailbackPhase::{self, Erasing, Resetting, Saving, Truncating};
 use ottla_admin::mirrors::MirrorNotice;
-use ottla_admin::standby::TakeoverInquiry;
+use ottla_admin::standby::{Takeover, TakeoverInquiry};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_client::{Destination, GroupFamily, KafkaClient, PartitionName, StoredCommit};
@@ -37,39 +38,19 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
         let edited = edit_mirror(&link.parts.metadata, &link.name, MirrorEdit::Advance(names(from), from, to));
         edited.await.map_err(|why| why.to_string())
     };
-    let asked = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
-    let takeover = async || link.source.ask(Destination::Any, &asked).await;
-    let cuts = |phase| {
-        let mut cuts = BTreeMap::new();
-        for (topic, failback) in within(phase) {
-            cuts.extend(failback.cuts.iter().map(|(index, cut)| (PartitionName::new(&topic.name, *index), *cut)));
-        }
-        cuts
-    };
-    // The operator may take long to save, and the source may erase meanwhile.
-    let recheck = async {
-        if within(Saving).next().is_some() {
-            let epochs = divergence::epochs(link, local, &cuts(Saving), &takeover().await?).await?;
-            if let Some(conflict) = erasures::survey(link, &names(Saving), &epochs).await?.conflict {
-                next(Saving, Erasing).await?;
-                return Err(conflict);
-            }
-        }
-        Ok::<(), String>(())
-    };
-    Box::pin(recheck).await.unwrap_or_else(|why| notices.fail(None, why));
     let steps = async {
         if within(Erasing).next().is_some() {
-            let takeover = takeover().await?;
-            let epochs = divergence::check(link, local, cuts(Erasing), &takeover).await?;
+            access::note(link, TAKE_BACK_DUE, [TAKE_BACK_DUE.to_owned()].into_iter()).await?;
+            let takeover = takeover(link).await?;
+            let epochs = divergence::check(link, local, cuts(within(Erasing)), &takeover).await?;
             erasures::exchange(link, local, names(Erasing), &takeover.copies, &epochs).await?;
             next(Erasing, Saving).await?;
         }
-        let cuts = cuts(Resetting);
+        let cuts = cuts(within(Resetting));
         if !cuts.is_empty() {
             // The leaders judge by the source's retention whether they lack records.
             topic_settings::copy(link, local, view).await.map_err(|notice| notice.text)?;
-            access::take_back(link, local, takeover().await?.copies).await?;
+            take_back_access(link, local).await?;
             rewind_groups(link, local, &cuts, &mut notices).await?;
             if !notices.is_blocking() {
                 next(Resetting, Truncating).await?;
@@ -86,6 +67,47 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
         );
     }
     let _ = notices.publish(link);
+}
+
+/// Repeats the erasure step for those of the topics that wait to be saved. Either cluster may have erased since.
+pub async fn check_again(link: &MirrorLink, local: &KafkaClient, names: &BTreeSet<String>) -> Result<(), String> {
+    let image = link.parts.metadata.image();
+    let is_due = |(topic, it): &(&Topic, Failback)| it.phase == Saving && names.contains(&*topic.name);
+    let topics = Vec::from_iter(running(&image, &link.name).filter(is_due));
+    if topics.is_empty() {
+        return Ok(());
+    }
+    let takeover = takeover(link).await?;
+    let epochs = divergence::epochs(link, local, &cuts(topics.iter()), &takeover).await?;
+    let names = topics.iter().map(|(topic, _)| topic.name.to_string()).collect();
+    erasures::exchange(link, local, names, &takeover.copies, &epochs).await
+}
+
+/// Takes the step for ACLs and users if a failback was abandoned before it, and the mirror copies again. Otherwise
+/// `--start` would restore what this cluster has revoked, and keep what the source has.
+pub async fn finish_abandoned(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
+    if access::made(link, TAKE_BACK_DUE).is_empty() || access::has_stopped_all(link) {
+        return Ok(());
+    }
+    take_back_access(link, local).await
+}
+
+async fn take_back_access(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
+    access::take_back(link, local, takeover(link).await?.copies).await?;
+    access::note(link, TAKE_BACK_DUE, std::iter::empty()).await
+}
+
+async fn takeover(link: &MirrorLink) -> Result<Takeover, String> {
+    let asked = TakeoverInquiry { cluster_id: link.parts.metadata.image().cluster_id.to_string() };
+    Ok(link.source.ask(Destination::Any, &asked).await?)
+}
+
+fn cuts<'a>(topics: impl Iterator<Item = &'a (&'a Topic, Failback)>) -> BTreeMap<PartitionName, Offset> {
+    let mut cuts = BTreeMap::new();
+    for (topic, failback) in topics {
+        cuts.extend(failback.cuts.iter().map(|(index, cut)| (PartitionName::new(&topic.name, *index), *cut)));
+    }
+    cuts
 }
 
 /// No group may stay beyond where the logs part, or beyond its offset at the source: it would skip records.

@@ -23,6 +23,7 @@ use tokio::time::Instant;
 
 pub use self::access::note_older_denials;
 use self::ends::{CatchUpMarks, known_ends, source_ends};
+pub use self::failback::check_again;
 use self::groups::{GroupCopier, GroupRound};
 use self::notices::{Area, Notices};
 use self::stop::DrainedStop;
@@ -174,7 +175,10 @@ impl MirrorSyncer<'_> {
                 "ACLs and users are not copied yet. First save the records that exist only in this cluster with \
                  --failback --save FILE",
             )),
-            false => access::copy(link, local).await.and(self.users.copy(link, round == GroupRound::Last).await),
+            false => match failback::finish_abandoned(link, local).await {
+                Ok(()) => access::copy(link, local).await.and(self.users.copy(link, round == GroupRound::Last).await),
+                failed => Notices::of(Area::Acls).publish_result(link, failed),
+            },
         };
         let groups = self.groups.copy(link, local, round).await;
         expiry::announce(link, local, &self.groups).await;
