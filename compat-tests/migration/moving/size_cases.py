@@ -6,6 +6,7 @@ import shutil
 import time
 from dataclasses import dataclass
 from pathlib import Path
+from statistics import mean
 
 from harness import load
 from harness.broker import Broker, Target
@@ -17,6 +18,10 @@ RECORD_BYTES = 1000
 SMALL_RECORD_BYTES = 100
 # CPU time is compared, with a fifth for noise. It includes the polling of every partition while the stop waits.
 RATIO_MAX = 12
+# Partitions are kept in sorted maps, and n log n grows 13 times from 2,000 to 20,000.
+PARTITIONS_RATIO_MAX = 15
+# The small job takes under a second, and one more round of the mirror changes its CPU time by a third.
+SMALL_RUNS = 3
 # Less than the larger topic holds.
 MEMORY_BYTES = 256 << 20
 
@@ -47,11 +52,17 @@ def order(broker: Broker, *words: object) -> str:
                 broker.bootstrap)
 
 
-def copy(source: Broker, name: str, job: Job) -> Cost:
-    """Fills new topics, and mirrors them into a new broker."""
+def copy(source: Broker, name: str, job: Job, times: int) -> Cost:
+    """Fills new topics, and mirrors them several times. Returns the mean times and the highest memory use."""
     for number in range(job.topics):
         load.create_topic(source.bootstrap, f"{name}-{number}", job.partitions)
         records = load.fill(source.bootstrap, f"{name}-{number}", job.partitions, job.topic_bytes, job.record_bytes)
+    costs = [copy_once(source, name, job, records) for _ in range(times)]
+    return Cost(mean(it.seconds for it in costs), mean(it.cpu_s for it in costs), max(it.memory_bytes for it in costs))
+
+
+def copy_once(source: Broker, name: str, job: Job, records: int) -> Cost:
+    """Mirrors the topics into a new broker. Each partition must end after `records`."""
     file = source.work / "source.properties"
     file.write_text(f"bootstrap.servers={source.bootstrap}\n")
     settings = {"ottla.memory.bytes": str(job.memory_bytes), "ottla.mirror.stop.quiet.ms": "0"}
@@ -68,17 +79,17 @@ def copy(source: Broker, name: str, job: Job) -> Cost:
     return cost
 
 
-def compare(work: Path, report: Report, small_job: Job, large_job: Job) -> None:
-    """The larger job may take ten times the CPU time, and each must keep to its memory limit."""
+def compare(work: Path, report: Report, small_job: Job, large_job: Job, ratio_max: int = RATIO_MAX) -> None:
+    """The larger job may take `ratio_max` times the CPU time, and each must keep to its memory limit."""
     with Broker(Target.from_env("ottla"), work, name="source") as source:
-        small, large = copy(source, "small", small_job), copy(source, "large", large_job)
+        small, large = copy(source, "small", small_job, SMALL_RUNS), copy(source, "large", large_job, 1)
     shutil.rmtree(source.data)
     for name, cost in (("small", small), ("large", large)):
         report.figure(f"{work.name}_time_{name}", round(cost.seconds, 2), "s")
         report.figure(f"{work.name}_peak_memory_{name}", round(cost.memory_bytes / 1e6), "MB")
     report.figure(f"{work.name}_time_ratio", round(large.seconds / small.seconds, 1), "times")
     report.figure(f"{work.name}_cpu_ratio", round(large.cpu_s / small.cpu_s, 1), "times")
-    assert large.cpu_s <= RATIO_MAX * small.cpu_s, f"{small}, then {large}"
+    assert large.cpu_s <= ratio_max * small.cpu_s, f"{small}, then {large}"
     assert small.memory_bytes <= small_job.memory_bytes and large.memory_bytes <= large_job.memory_bytes
 
 
@@ -94,4 +105,4 @@ def test_ten_times_the_partitions(work: Path, report: Report, is_full: bool) -> 
     memory_bytes = 2 * MEMORY_BYTES if is_full else MEMORY_BYTES
     small_job, large_job = (Job(count, partitions, size, SMALL_RECORD_BYTES, memory_bytes)
                             for count in (topics, 10 * topics))
-    compare(work, report, small_job, large_job)
+    compare(work, report, small_job, large_job, PARTITIONS_RATIO_MAX)
