@@ -47,6 +47,7 @@ pub async fn carry_out(
             (MirrorChange::Start(topics), Some(matching))
         }
         MirrorAction::DropDiverged(topics) => {
+            check_erasures(parts, &mirror, &topics).await?;
             let edit = MirrorEdit::Advance(topics.clone(), FailbackPhase::Saving, FailbackPhase::Resetting);
             return edit_mirror(&parts.metadata, &mirror, edit).await.map(|()| topics);
         }
@@ -136,10 +137,15 @@ async fn fail_back(parts: &Arc<MirrorParts>, mirror: &str, patterns: &TopicPatte
             "failback requires this version of Ottla on every broker, but querying broker {node} failed: {why}"
         )));
     }
-    let link = MirrorLink::new(parts, mirror, &definition, &Arc::default()).map_err(invalid)?;
-    let names = topics.iter().map(|it| it.name.clone()).collect();
-    Box::pin(check_again(&link, &local, &names)).await.map_err(invalid)?;
+    check_erasures(parts, mirror, &Vec::from_iter(topics.iter().map(|it| it.name.clone()))).await?;
     edit_mirror(&parts.metadata, mirror, MirrorEdit::FailBack(topics)).await
+}
+
+/// Runs before the diverged records of a failback are saved, and again before they are dropped.
+async fn check_erasures(parts: &Arc<MirrorParts>, mirror: &str, topics: &[String]) -> Result<(), ApiError> {
+    let Some(definition) = MirrorDefinition::of(&parts.metadata.image(), mirror) else { return Ok(()) };
+    let link = MirrorLink::new(parts, mirror, &definition, &Arc::default()).map_err(invalid)?;
+    Box::pin(check_again(&link, topics)).await.map_err(invalid)
 }
 
 /// The topics of the source that a start takes.

@@ -496,6 +496,26 @@ def test_start_instead_of_a_failback(work: Path) -> None:
             assert "stayer" in listing and "early" not in listing and "late" not in listing, listing
 
 
+def test_other_topic_after_an_abandoned_failback(work: Path) -> None:
+    """The primary stays in use. Copying a topic of the standby must not put the primary's ACLs under its control."""
+    theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
+    with stage(work, theirs, ours) as (source, target, mirror):
+        source.create("orders")
+        source.write("orders", value="common")
+        theirs.allow("stayer", "READ", "GROUP")
+        mirror.start()
+        until("the ACL", lambda: "stayer" in ours.ottla("acls"))
+        diverge(mirror, "orders")
+        ours.ottla("acls", "remove", "--yes", "--principal", "User:stayer", "--operation", "read", "--group", "*")
+        back = reverse(mirror, theirs)
+        back.order("--failback", code=1)
+        back.stop("--force", "--topics", "orders")
+        target.create("other")
+        back.order("--start", "--topics", "other")
+        back.stop("--topics", "other")
+        assert "stayer" in theirs.ottla("acls")
+
+
 def follow(heading: str, folder: Path) -> str:
     """Runs the commands below a heading of the runbook as they are printed."""
     (section,) = re.findall(rf"^#+ {re.escape(heading)}\n(.*?)(?=^#|\Z)", PAGE.read_text(), re.M | re.S)

@@ -30,8 +30,8 @@ const OLDER: &str = "Older ";
 const SHARED: &str = "Shared ";
 /// Of what the source had copied from this cluster, and this cluster had deleted before its failback.
 pub const REVOKED: &str = "Revoked ";
-/// The whole note. It exists from the start of a failback until its call of `take_back`.
-pub const TAKE_BACK_DUE: &str = "TakeBackDue";
+/// Of the topics whose failback has begun and has not reached truncation, even if it was abandoned.
+pub const UNFINISHED: &str = "Unfinished ";
 /// Of the erasures that this cluster had and the source had not, at a failback.
 pub const UNSHARED: &str = "Unshared ";
 

@@ -7,7 +7,7 @@ use crate::link::MirrorLink;
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_client::{KafkaClient, LATEST, PartitionName, Visible};
-use ottla_metadata::{MirrorChange, MirroredTopic, ResourceKind, Topic};
+use ottla_metadata::{Failback, MirrorChange, MirroredTopic, ResourceKind, Topic};
 
 /// Offsets by partition.
 pub type PartitionEnds = BTreeMap<PartitionName, Offset>;
@@ -53,6 +53,7 @@ impl CatchUpMarks {
         let is_due = |(topic, note): &(&Topic, MirroredTopic)| {
             let settings = config.topic(&image.settings.of(ResourceKind::Topic, &topic.name));
             note.is_closed()
+                && Failback::running(&image, topic).is_none()
                 && settings.cleanup_policy.compact
                 && now_ms - note.caught_up_ms > settings.delete_retention_ms / 4
         };

@@ -40,8 +40,8 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     let sees_all = copies.all(|(topic, _)| view.topics.contains_key(&*topic.name));
     let mut notices = Notices::of(Area::Erasures);
     for note in made(link, UNSHARED) {
-        let why = "the source missed an erasure: the erasure job ran only in this cluster, so the erased records are \
-             still readable at the source. Run the same erasure on the source cluster";
+        let why = "the source missed an erasure: the erasure job ran only in this cluster, so the erased records may \
+             still be readable at the source. Run the same erasure on the source cluster, unless you already have";
         notices.leave_out(note.strip_prefix(UNSHARED), why);
     }
     let repeated = repeat(link, local, (last.map_or(0, |(id, _)| id), Vec::new()), sees_all).await;

@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::access::TAKE_BACK_DUE;
+use super::access::UNFINISHED;
 use super::notices::{Area, Notices};
 use super::{access, divergence, erasures, topic_settings};
 use crate::link::MirrorLink;
@@ -39,8 +39,11 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
         edited.await.map_err(|why| why.to_string())
     };
     let steps = async {
+        if topics.is_empty() {
+            return Ok(());
+        }
+        note_unfinished(link, &[names(Erasing), names(Saving), names(Resetting)].concat(), true).await?;
         if within(Erasing).next().is_some() {
-            access::note(link, TAKE_BACK_DUE, [TAKE_BACK_DUE.to_owned()].into_iter()).await?;
             let takeover = takeover(link).await?;
             let epochs = divergence::check(link, local, cuts(within(Erasing)), &takeover).await?;
             erasures::exchange(link, local, names(Erasing), &takeover.copies, &epochs).await?;
@@ -50,10 +53,11 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
         if !cuts.is_empty() {
             // The leaders judge by the source's retention whether they lack records.
             topic_settings::copy(link, local, view).await.map_err(|notice| notice.text)?;
-            take_back_access(link, local).await?;
+            access::take_back(link, local, takeover(link).await?.copies).await?;
             rewind_groups(link, local, &cuts, &mut notices).await?;
             if !notices.is_blocking() {
                 next(Resetting, Truncating).await?;
+                note_unfinished(link, &names(Resetting), false).await?;
             }
         }
         Ok::<(), String>(())
@@ -70,31 +74,44 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
 }
 
 /// Repeats the erasure step for those of the topics that wait to be saved. Either cluster may have erased since.
-pub async fn check_again(link: &MirrorLink, local: &KafkaClient, names: &BTreeSet<String>) -> Result<(), String> {
-    let image = link.parts.metadata.image();
+pub async fn check_again(link: &MirrorLink, names: &[String]) -> Result<(), String> {
+    let (image, names) = (link.parts.metadata.image(), BTreeSet::from_iter(names.iter().map(String::as_str)));
     let is_due = |(topic, it): &(&Topic, Failback)| it.phase == Saving && names.contains(&*topic.name);
     let topics = Vec::from_iter(running(&image, &link.name).filter(is_due));
     if topics.is_empty() {
         return Ok(());
     }
-    let takeover = takeover(link).await?;
+    let (local, takeover) = (&link.local_client().ok_or("the broker is shutting down")?, takeover(link).await?);
     let epochs = divergence::epochs(link, local, &cuts(topics.iter()), &takeover).await?;
     let names = topics.iter().map(|(topic, _)| topic.name.to_string()).collect();
     erasures::exchange(link, local, names, &takeover.copies, &epochs).await
 }
 
-/// Takes the step for ACLs and users if a failback was abandoned before it, and the mirror copies again. Otherwise
-/// `--start` would restore what this cluster has revoked, and keep what the source has.
+/// Takes the step for ACLs and users when the topic of an abandoned failback is copied again. Otherwise `--start` would
+/// restore the permissions that this cluster has revoked, and keep those that the source has revoked.
 pub async fn finish_abandoned(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
-    if access::made(link, TAKE_BACK_DUE).is_empty() || access::has_stopped_all(link) {
+    let (image, notes) = (link.parts.metadata.image(), access::made(link, UNFINISHED));
+    let is_copied = |name: &&str| {
+        MirroredTopic::named(&image, name).is_some_and(|note| note.mirror == link.name && note.is_closed())
+    };
+    let names = notes.iter().filter_map(|note| note.strip_prefix(UNFINISHED)).filter(is_copied);
+    let names = Vec::from_iter(names.map(str::to_owned));
+    if names.is_empty() {
         return Ok(());
     }
-    take_back_access(link, local).await
+    access::take_back(link, local, takeover(link).await?.copies).await?;
+    note_unfinished(link, &names, false).await
 }
 
-async fn take_back_access(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
-    access::take_back(link, local, takeover(link).await?.copies).await?;
-    access::note(link, TAKE_BACK_DUE, std::iter::empty()).await
+async fn note_unfinished(link: &MirrorLink, topics: &[String], is_unfinished: bool) -> Result<(), String> {
+    let mut notes = access::made(link, UNFINISHED);
+    for note in topics.iter().map(|topic| format!("{UNFINISHED}{topic}")) {
+        match is_unfinished {
+            true => notes.insert(note),
+            false => notes.remove(&note),
+        };
+    }
+    access::note(link, UNFINISHED, notes.into_iter()).await
 }
 
 async fn takeover(link: &MirrorLink) -> Result<Takeover, String> {
