@@ -2,9 +2,10 @@
 
 Takes root, /dev/net/tun and `ip`; nothing else has to be installed. Node N listens to clients and brokers at address N
 and to controllers at N + 10, so that the two can be cut apart; clients are at 100. Invariant: whatever happens, the
-namespaces are gone at the end.
+namespaces are gone at the end, and no packet for a node leaves this machine.
 """
 
+import functools
 import json
 import os
 import shutil
@@ -13,6 +14,7 @@ import sys
 from pathlib import Path
 
 from harness.report import Unavailable
+from switch import device
 
 CLIENTS = 100
 # Large packets, few of them: the switch is a Python program.
@@ -27,6 +29,7 @@ class Links:
             raise Unavailable("network namespaces take root, ip and /dev/net/tun")
         self.tag = f"ot{os.getpid() % 100000}"
         self.net = f"10.213.{os.getpid() % 250}"
+        add_sink(f"{self.tag}x", f"{self.net}.0/24")
         self.spaces = [f"{self.tag}-{node.number}" for node in cluster.nodes]
         devices = [f"{self.tag}c={CLIENTS}"]
         devices += [f"{self.tag}n{node.number}={node.number},{node.number + 10}" for node in cluster.nodes]
@@ -79,6 +82,17 @@ class Links:
         self.switch.wait()
         for space in self.spaces:
             subprocess.run(["ip", "netns", "del", space], check=False, stderr=subprocess.DEVNULL)
+
+
+@functools.cache
+def add_sink(name, subnet):
+    """Drops packets for `subnet` while there is no switch, until this process exits.
+
+    Clients outlive a cluster and keep reconnecting. They would otherwise use the default route.
+    """
+    device(name)
+    ip("link", "set", name, "up")
+    ip("route", "add", subnet, "dev", name, "metric", "1000")
 
 
 def addresses(*nodes):
