@@ -14,7 +14,9 @@ from confluent_kafka import Consumer, KafkaError, KafkaException, TopicPartition
 import asks
 from harness import load
 from harness.cluster import Cluster
+from harness.report import log
 from harness.volume import ask as page
+from pulse import Pulse
 
 PARTITIONS = 6
 LENGTH = 300
@@ -44,23 +46,37 @@ def until(what, holds, limit_s=PATIENCE_S):
         pause.wait(POLL_S)
 
 
-class Witness(threading.Thread):
+class Witness:
     """A consumer of every partition, and what it read where."""
 
     def __init__(self, bootstrap, topic, partitions):
-        super().__init__(daemon=True)
-        self.consumer = Consumer({"bootstrap.servers": bootstrap, "group.id": f"witness-{topic}", "check.crcs": True,
-                                  "enable.auto.commit": False, **QUICK_CLIENT,
-                                  # Whoever asks for an offset that is not there has read what was not committed.
-                                  "auto.offset.reset": "error"})
-        self.consumer.assign([TopicPartition(topic, partition, 0) for partition in range(partitions)])
+        self.bootstrap, self.topic = bootstrap, topic
         self.read = [{} for _ in range(partitions)]
         self.errors, self.refused = [], 0
         self.stopping = threading.Event()
+        self.thread = self.pulse = None
 
-    def run(self):
-        while not self.stopping.is_set():
-            for message in self.consumer.consume(500, 0.2):
+    def start(self):
+        """Starts a consumer after the last records that were read. It takes the place of any earlier one."""
+        self.pulse = Pulse()
+        consumer = Consumer({"bootstrap.servers": self.bootstrap, "group.id": f"witness-{self.topic}",
+                             "check.crcs": True, "enable.auto.commit": False, **QUICK_CLIENT, **self.pulse.settings,
+                             # Whoever asks for an offset that is not there has read what was not committed.
+                             "auto.offset.reset": "error"})
+        consumer.assign([TopicPartition(self.topic, partition, max(list(read), default=-1) + 1)
+                         for partition, read in enumerate(self.read)])
+        self.thread = threading.Thread(target=self._run, args=(consumer, self.pulse), daemon=True)
+        self.thread.start()
+
+    def replace_if_deadlocked(self):
+        """See `pulse.py`."""
+        if self.pulse.has_stopped():
+            log("the witness's client is deadlocked, and is replaced")
+            self.start()
+
+    def _run(self, consumer, pulse):
+        while not self.stopping.is_set() and self.pulse is pulse:
+            for message in consumer.consume(500, 0.2):
                 if not message.error():
                     _, number = load.number_of(message.value())
                     self.read[message.partition()][message.offset()] = number
@@ -68,7 +84,7 @@ class Witness(threading.Thread):
                     self.errors.append(str(message.error()))
                 else:
                     self.refused += 1
-        self.consumer.close()
+        consumer.close()
 
     def total(self):
         """How many records it has read."""
@@ -77,7 +93,7 @@ class Witness(threading.Thread):
     def stop(self):
         """Ends it."""
         self.stopping.set()
-        self.join(PATIENCE_S)
+        self.thread.join(PATIENCE_S)
 
 
 class Bed:
@@ -143,7 +159,11 @@ class Bed:
         """Waits until every partition has been acknowledged something from now on, and something was read."""
         self.ledger.await_every_partition()
         read = self.witness.total()
-        self.until("the witness reads on", lambda: self.witness.total() > read)
+
+        def reads_on():
+            self.witness.replace_if_deadlocked()
+            return self.witness.total() > read
+        self.until("the witness reads on", reads_on)
 
     def create(self, topic, partitions, settings=None, replicas=3):
         """Creates a topic; asks again while the controller changes, for nobody knows what became of the first ask."""

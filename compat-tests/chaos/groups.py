@@ -7,6 +7,8 @@ from confluent_kafka import Consumer, KafkaError, KafkaException
 
 from bed import PARTITIONS, QUICK_CLIENT, TOPIC
 from harness import load
+from harness.report import log
+from pulse import SILENCE_MAX_S, Pulse
 
 GROUP = "group"
 # What a commit meets while members and coordinators change: it is made again, or another member goes on from the last.
@@ -26,23 +28,31 @@ class Group:
         self.accepted, self.owned, self.read = {}, {}, [set() for _ in range(PARTITIONS)]
         self.errors, self.commits = [], 0
         self.stopping = threading.Event()
-        self.members = []
+        self.members, self.pulses = {}, {}
 
     def join(self):
         """One more member."""
-        member = threading.Thread(target=self._member, args=(len(self.members),), daemon=True)
-        self.members.append(member)
-        member.start()
+        number = len(self.pulses)
+        self.pulses[number] = Pulse()
+        self.members[number] = threading.Thread(target=self._member, args=(number, self.pulses[number]), daemon=True)
+        self.members[number].start()
 
-    def _member(self, number):
+    def _replace_deadlocked(self):
+        for number, pulse in list(self.pulses.items()):
+            if number in self.members and pulse.has_stopped() and not self.errors:
+                log(f"the client of member {number} is deadlocked, and is replaced")
+                del self.members[number]
+                self.join()
+
+    def _member(self, number, pulse):
         try:
             consumer = Consumer({"bootstrap.servers": self.bootstrap, "group.id": GROUP, "enable.auto.commit": False,
                                  "auto.offset.reset": "earliest", "session.timeout.ms": 6000,
-                                 "heartbeat.interval.ms": 500, **QUICK_CLIENT})
+                                 "heartbeat.interval.ms": 500, **QUICK_CLIENT, **pulse.settings})
             consumer.subscribe([TOPIC], on_assign=lambda one, places: self._assigned(number, one, places),
                                on_revoke=lambda _, places: self._owns(number, ()),
                                on_lost=lambda _, places: self._owns(number, ()))
-            while not self.stopping.is_set():
+            while not self.stopping.is_set() and number in self.members:
                 messages = [one for one in consumer.consume(200, 0.2) if not one.error()]
                 with self.lock:
                     for one in messages:
@@ -92,8 +102,9 @@ class Group:
 
     def is_stable(self):
         """Every member owns something, and together all, each once."""
+        self._replace_deadlocked()
         with self.lock:
-            sets = [self.owned.get(number, set()) for number in range(len(self.members))]
+            sets = [self.owned.get(number, set()) for number in self.members]
             return all(sets) and sorted(p for one in sets for p in one) == list(range(PARTITIONS))
 
     def goes_on(self, bed):
@@ -111,8 +122,8 @@ class Group:
     def stop(self):
         """Ends all members."""
         self.stopping.set()
-        for member in self.members:
-            member.join(load.TIMEOUT_S)
+        for member in self.members.values():
+            member.join(SILENCE_MAX_S)
         self.check()
 
 

@@ -136,6 +136,7 @@ def everything(bed, report):
         log(f"mix {seed}, {windows}: {' '.join(mix.names)}")
         pause.wait(WINDOW_S)
         mix.end()
+        bed.witness.replace_if_deadlocked()
         windows += 1
     began = time.monotonic()
     bed.whole()
