@@ -381,19 +381,26 @@ def test_erasure_while_a_failback_waits_to_save(work: Path, eraser: str) -> None
         assert not file.exists()
 
 
+def erase_after_partial_failover(mirror: Mirror, primary: Site, *, overlaps_epochs: bool) -> None:
+    """Fails over `orders` only. The primary then erases a key in it, and the running mirror skips that job."""
+    for topic in ("orders", "other"):
+        mirror.source.create(topic)
+        send(mirror.source.producer(), topic, ["common"], key="alice")
+    mirror.start()
+    mirror.await_level("orders", "other")
+    mirror.stop("--force", "--topics", "orders")
+    if overlaps_epochs:
+        overlap_epochs(mirror, "orders")
+    for topic in ("orders", "other"):
+        erase(primary, topic, "alice")
+    until("the mirror has seen both jobs", lambda: not mirror.target.values("other"))
+
+
 def test_skipped_erasure_is_reported(work: Path) -> None:
     """One topic has failed over, so the standby's mirror skips an erasure in it. The epochs do not overlap."""
     theirs = site(work / "source")
-    with stage(work, theirs) as (source, target, mirror):
-        for topic in ("orders", "other"):
-            source.create(topic)
-            send(source.producer(), topic, ["common"], key="alice")
-        mirror.start()
-        mirror.await_level("orders", "other")
-        mirror.stop("--force", "--topics", "orders")
-        for topic in ("orders", "other"):
-            erase(theirs, topic, "alice")
-        until("the mirror has seen both jobs", lambda: not target.values("other"))
+    with stage(work, theirs) as (source, _target, mirror):
+        erase_after_partial_failover(mirror, theirs, overlaps_epochs=False)
         back = reverse(mirror, theirs)
         back.order("--failback", "--topics", "orders")
         assert "topic orders: the source missed an erasure" in back.stop("--topics", "orders")
@@ -403,17 +410,8 @@ def test_skipped_erasure_is_reported(work: Path) -> None:
 def test_erasure_that_a_running_mirror_passes_over(work: Path) -> None:
     """One topic has failed over. The primary's erasure in it would also remove the standby's newer records."""
     theirs = site(work / "source", 2)
-    with stage(work, theirs) as (source, target, mirror):
-        for topic in ("orders", "other"):
-            source.create(topic)
-            send(source.producer(), topic, ["common"], key="alice")
-        mirror.start()
-        mirror.await_level("orders", "other")
-        mirror.stop("--force", "--topics", "orders")
-        overlap_epochs(mirror, "orders")
-        for topic in ("orders", "other"):
-            erase(theirs, topic, "alice")
-        until("the mirror has seen both jobs", lambda: not target.values("other"))
+    with stage(work, theirs) as (_source, target, mirror):
+        erase_after_partial_failover(mirror, theirs, overlaps_epochs=True)
         send(target.producer(), "orders", ["returned"], key="alice")
         assert_failback_refused(reverse(mirror, theirs), "orders", work / "orders.jsonl")
 
