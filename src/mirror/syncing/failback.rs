@@ -92,7 +92,8 @@ pub async fn check_again(link: &MirrorLink, names: &[String]) -> Result<(), Stri
 pub async fn finish_abandoned(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
     let (image, notes) = (link.parts.metadata.image(), access::made(link, UNFINISHED));
     let is_copied = |name: &&str| {
-        MirroredTopic::named(&image, name).is_some_and(|note| note.mirror == link.name && note.is_closed())
+        let note = image.topics.by_name(name).and_then(|topic| MirroredTopic::of(&image, topic));
+        note.is_some_and(|note| note.mirror == link.name && note.is_closed())
     };
     let names = notes.iter().filter_map(|note| note.strip_prefix(UNFINISHED)).filter(is_copied);
     let names = Vec::from_iter(names.map(str::to_owned));
