@@ -13,6 +13,7 @@ from pathlib import Path
 import clocks
 import connections
 import disks
+import gaps
 import groups
 import mix
 import movements
@@ -26,7 +27,7 @@ from harness.broker import exit_on_sigterm
 from harness.report import Report, log
 from harness.seed import SEED
 
-GROUPS = [processes, networks, movements, voters, groups, transactions, connections, disks, clocks, upgrades, mix]
+GROUPS = [processes, networks, movements, gaps, voters, groups, transactions, connections, disks, clocks, upgrades, mix]
 
 
 def main():

@@ -107,7 +107,7 @@ class Teller:
         answer = _ask(coordinator, ADD_PARTITIONS, 0, body)
         return struct.unpack_from(">h", answer, 4 + 4 + 2 + len(topic) + 4 + 4)[0]
 
-    def batch(self, topic, partition, values, timestamp_ms=None):
+    def batch(self, topic, partition, values, timestamp_ms=None, attributes=TRANSACTIONAL):
         """The next records for a partition, to be delivered now or later."""
         now = int(time.time() * 1000) if timestamp_ms is None else timestamp_ms
         records = b""
@@ -116,7 +116,7 @@ class Teller:
             records += _varint(len(record)) + record
         sequence = self.sequences.get((topic, partition), 0)
         self.sequences[topic, partition] = sequence + len(values)
-        body = struct.pack(">hiqqqhii", TRANSACTIONAL, len(values) - 1, now, now, self.id, self.epoch, sequence,
+        body = struct.pack(">hiqqqhii", attributes, len(values) - 1, now, now, self.id, self.epoch, sequence,
                            len(values)) + records
         return struct.pack(">qiibI", 0, 9 + len(body), -1, MAGIC, crc32c(body)) + body
 

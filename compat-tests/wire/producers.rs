@@ -111,6 +111,41 @@ fn pipelined_batches_behind_a_gap_are_all_refused() {
 }
 
 #[test]
+fn batches_behind_a_temporarily_rejected_one_get_its_error() {
+    let broker = Broker::start();
+    let mut client = broker.client();
+    let id = client.producer_id();
+    let (topic, other) = (Topic::unknown(), client.topic("other", 1, &[]));
+    let mut producer = Producer { client, topic, id, epoch: 0 };
+    let rejected = (code::UNKNOWN_TOPIC_OR_PARTITION, -1);
+    assert_eq!(producer.send(0, 2), rejected);
+    producer.client.topic(&Topic::unknown().name, 1, &[]);
+    let elsewhere = Batch::of(&["x"]).from(id, 0, 2).bytes();
+    assert_eq!(producer.client.produce(&other, 0, elsewhere).error_code, code::NONE, "another topic has no gap");
+    assert_eq!([producer.send(2, 2), producer.send(4, 2)], [rejected; 2], "the first batch could never follow them");
+    for sequence in [0, 2, 4, 6] {
+        assert_eq!(producer.send(sequence, 2), (code::NONE, i64::from(sequence)));
+    }
+}
+
+#[test]
+fn a_gap_is_forgotten_after_16_requests() {
+    let broker = Broker::start();
+    for (requests_between, expected) in [(14, code::UNKNOWN_TOPIC_OR_PARTITION), (15, code::NONE)] {
+        let mut client = broker.client();
+        let id = client.producer_id();
+        let topic = Topic { name: format!("t{requests_between}"), ..Topic::unknown() };
+        let mut producer = Producer { client, topic: topic.clone(), id, epoch: 0 };
+        assert_eq!(producer.send(0, 2).0, code::UNKNOWN_TOPIC_OR_PARTITION);
+        producer.client.topic(&topic.name, 1, &[]);
+        for _ in 0..requests_between {
+            producer.client.append(&topic, 0, Batch::of(&["x"]).bytes());
+        }
+        assert_eq!(producer.send(2, 2).0, expected, "after {requests_between} other requests");
+    }
+}
+
+#[test]
 fn a_new_epoch_starts_at_0_and_fences_the_old_one() {
     let broker = Broker::start();
     let mut producer = Producer::new(&broker);

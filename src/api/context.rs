@@ -20,6 +20,7 @@ use crate::mirror_desk::MirrorDesk;
 use crate::node_reporter::NodeReporter;
 use crate::sasl_session::SaslSession;
 use crate::schema_check::SchemaCheck;
+use crate::sequence_gaps::SequenceGaps;
 use crate::stats::ApiStats;
 use crate::throttling::{RequestTime, ThrottledUntil};
 use crate::translate::address;
@@ -352,6 +353,7 @@ pub struct Connection {
     timer: Mutex<ReusedTimer>,
     /// See [`take_retained_bytes`]; 0 if the last request has not set it.
     pub(super) retained_bytes: AtomicUsize,
+    pub(super) sequence_gaps: SequenceGaps,
 }
 
 /// The memory that the request just dispatched on `connection` holds until its response is written, if it has handed
@@ -394,6 +396,7 @@ impl Connection {
             throttled_until: ThrottledUntil::default(),
             timer: Mutex::default(),
             retained_bytes: AtomicUsize::new(0),
+            sequence_gaps: SequenceGaps::default(),
         }
     }
 

@@ -13,7 +13,6 @@ use crate::redirects::Redirects;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicId};
-use ottla_broker::deadlines::millis;
 use ottla_partitions::{AppendRefused, Produced};
 
 /// One partition's part of the request: an appended batch that waits to be acknowledged, or why there is none.
@@ -58,16 +57,6 @@ fn take_response(topic: &mut TopicAppends) -> TopicProduceResponse {
 fn redirect(services: &Services, listener: &str, topics: &[TopicAppends], response: &mut ProduceResponse) {
     let image = services.metadata.image();
     let mut redirects = Redirects::new(&image, listener);
-    let may_be_replaced = || {
-        let session = millis(services.config.load().broker().broker_session_timeout_ms);
-        services.metadata.may_be_replaced(session)
-    };
-    for partition in response.responses.iter_mut().flat_map(|topic| &mut topic.partition_responses) {
-        // Producers give up at a gap, which may only mean that another leader has the batches before it.
-        if partition.error_code == ErrorCode::OutOfOrderSequenceNumber.code() && may_be_replaced() {
-            partition.error_code = ErrorCode::NotLeaderOrFollower.code();
-        }
-    }
     let is_elsewhere = |part: &&mut PartitionProduceResponse| part.error_code == ErrorCode::NotLeaderOrFollower.code();
     for (TopicAppends { id, .. }, topic) in topics.iter().zip(&mut response.responses) {
         for partition in topic.partition_responses.iter_mut().filter(is_elsewhere) {

@@ -17,6 +17,7 @@
 //! * Not in Kafka: the client id of `ottla restore-topic` sends [`restored`] batches, and needs Alter on the topic.
 //!   A topic may demand that keys or values name a registered schema (INVALID_RECORD).
 //!   A delay topic demands a valid due time (INVALID_RECORD).
+//!   A batch that follows a temporarily rejected one gets the same error (see `sequence_gaps`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -33,6 +34,7 @@ use crate::new_state::admit_producer;
 use crate::produce_response::{Appending, TopicAppends, respond, wait_for_acks};
 use crate::refusals::batches::SentBatch;
 use crate::reply::Reply;
+use crate::sequence_gaps::{Gap, defer_to_new_leader};
 use crate::transactional_batches::verify_produced;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
@@ -62,17 +64,22 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
     let mut topics = Vec::with_capacity(request.topic_data.len());
     let batches = request.topic_data.iter().flat_map(|topic| &topic.partition_data);
     let is_large = batches.map(|data| data.records.as_ref().map_or(0, Bytes::len)).sum::<usize>() > SMALL_FRAME_BYTES;
-    for (topic_data, topic) in request.topic_data.into_iter().zip(found) {
+    let gaps = &ctx.connection.sequence_gaps;
+    gaps.expire();
+    for (mut topic_data, topic) in request.topic_data.into_iter().zip(found) {
         let mut partitions = Vec::with_capacity(topic_data.partition_data.len());
-        for data in topic_data.partition_data {
+        for data in std::mem::take(&mut topic_data.partition_data) {
             let (index, sent) = (data.index, SentBatch::of(&data));
-            let outcome = match (acks, topic) {
+            let gap = gaps.take_before(&topic_data, &sent);
+            let mut outcome = match (acks, topic) {
                 (Ok(acks), Ok(topic)) => {
                     let verified = verified.remove(&(topic.id, index)).unwrap_or(Ok(Verified::Open));
-                    append(ctx, topic, data, acks, verified).await
+                    append(ctx, topic, (data, gap), acks, verified).await
                 }
                 (Err(code), _) | (Ok(_), Err(code)) => Err(code.into()),
             };
+            defer_to_new_leader(&ctx.services, &mut outcome);
+            gaps.note(&topic_data, &sent, gap, &mut outcome);
             match (&outcome, topic, ctx.registered()) {
                 (Ok(_), Ok(topic), Some(client)) => client.wrote(topic.id, sent.bytes, ctx.received),
                 (Err(refused), Ok(topic), _) => ctx.note_refused_batch(topic, sent, refused),
@@ -135,12 +142,13 @@ fn topic_of<'a>(ctx: &Context, image: &'a ClusterImage, data: &TopicProduceData)
 async fn append(
     ctx: &Context,
     topic: &Topic,
-    data: PartitionProduceData,
+    (data, gap): (PartitionProduceData, Option<Gap>),
     acks: Acks,
     verified: Result<Verified, ErrorCode>,
 ) -> Appending {
     let partition = ctx.services.partitions.of(topic, data.index)?;
     ctx.services.partitions.room_for(&partition).await;
+    gap.map_or(Ok(()), |gap| gap.check_producer(&partition))?;
     let records = data.records.unwrap_or_default();
     if &*ctx.request.client_id == restored::CLIENT_ID {
         if !ctx.rights().may(Operation::Alter.on(ResourceType::Topic), &topic.name) {

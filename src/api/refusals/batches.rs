@@ -24,7 +24,7 @@ const PRODUCERS_SEARCHED_MAX: usize = 1000;
 pub(crate) struct SentBatch {
     pub partition: PartitionIndex,
     pub bytes: usize,
-    header: Option<BatchHeader>,
+    pub header: Option<BatchHeader>,
 }
 
 impl SentBatch {

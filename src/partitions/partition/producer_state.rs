@@ -30,6 +30,12 @@ pub fn new_producer_bytes(partition: &Partition, id: ProducerId) -> Option<usize
     log.producers().by_id(id).is_none().then_some(PRODUCER_BYTES)
 }
 
+/// True if this broker leads the partition, and has the state against which to check the producer's sequence numbers.
+pub fn leader_knows_producer(partition: &Partition, id: ProducerId) -> bool {
+    let core = partition.core.lock();
+    core.leading().is_ok() && core.log.as_ref().is_some_and(|log| log.producers().by_id(id).is_some())
+}
+
 impl Partition {
     /// Forgets producers that were idle too long.
     pub fn forget_producers(&self, idle_ms_max: i64) {

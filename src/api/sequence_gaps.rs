@@ -1,0 +1,127 @@
+//! The gaps that temporary errors have left in the sequence numbers of one connection's producers.
+//!
+//! A producer sends several batches before it sees the first response, and that response can be queued behind slower
+//! ones. If the first batch is rejected and the cause then disappears, the second batch is out of sequence. librdkafka
+//! reacts by bumping its epoch, which turns the pending retries of all its partitions into duplicates. If the partition
+//! does not know the producer yet, the second batch would even be stored, and the first one never. So the second batch
+//! gets the error of the first, and the producer retries both.
+//!
+//! Invariants: a batch that continues the leader's sequence for its producer is never affected. A gap affects one
+//! batch, once, so a gap that the producer does not fill is reported as usual when it retries.
+
+use std::collections::BTreeMap;
+use std::hash::{DefaultHasher, Hash, Hasher};
+
+use kafka_protocol::messages::produce_request::TopicProduceData;
+use parking_lot::Mutex;
+
+use crate::context::Services;
+use crate::produce_response::Appending;
+use crate::refusals::batches::SentBatch;
+use ottla_base::error::ErrorCode;
+use ottla_base::ids::{PartitionIndex, ProducerId};
+use ottla_broker::deadlines::millis;
+use ottla_partitions::{Partition, leader_knows_producer};
+
+/// A gap is forgotten after this many Produce requests. Idempotent producers have at most five in flight.
+const REQUESTS_KEPT: u8 = 16;
+/// Further gaps are not tracked, and are treated as Kafka treats them.
+const GAPS_MAX: usize = 1000;
+
+#[derive(Default)]
+pub(crate) struct SequenceGaps(Mutex<BTreeMap<Position, Gap>>);
+
+/// Where a batch starts in the sequence of its producer.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Position {
+    /// A hash of the name or ID in the request: the topic may not exist, and its name may have any length.
+    topic: u64,
+    partition: PartitionIndex,
+    producer: ProducerId,
+    epoch: i16,
+    sequence: i32,
+}
+
+/// A batch that was rejected with a temporary error.
+#[derive(Clone, Copy)]
+pub(crate) struct Gap {
+    code: ErrorCode,
+    producer: ProducerId,
+    requests_left: u8,
+}
+
+impl SequenceGaps {
+    /// Must be called once for each Produce request.
+    pub(crate) fn expire(&self) {
+        self.0.lock().retain(|_, gap| {
+            gap.requests_left -= 1;
+            gap.requests_left > 0
+        });
+    }
+
+    /// Removes and returns the gap that ends where the batch starts.
+    pub(crate) fn take_before(&self, topic: &TopicProduceData, sent: &SentBatch) -> Option<Gap> {
+        let mut gaps = self.0.lock();
+        if gaps.is_empty() {
+            return None;
+        }
+        gaps.remove(&start_of(topic, sent)?)
+    }
+
+    /// Blames a sequence error on the gap `before` the batch, and records the gap that a temporary error leaves.
+    pub(crate) fn note(&self, topic: &TopicProduceData, sent: &SentBatch, before: Option<Gap>, result: &mut Appending) {
+        let Err(refused) = result else { return };
+        if let (ErrorCode::OutOfOrderSequenceNumber, Some(gap)) = (refused.code, before) {
+            *refused = gap.code.into();
+        }
+        let (Some(start), Some(header)) = (start_of(topic, sent), sent.header) else { return };
+        let mut gaps = self.0.lock();
+        if is_temporary(refused.code) && gaps.len() < GAPS_MAX {
+            let end = Position { sequence: header.last_sequence().checked_add(1).unwrap_or(0), ..start };
+            gaps.insert(end, Gap { code: refused.code, producer: start.producer, requests_left: REQUESTS_KEPT });
+        }
+    }
+}
+
+impl Gap {
+    /// Rejects the batch after this gap unless its sequence will be checked: an unknown producer may start anywhere.
+    pub(crate) fn check_producer(self, partition: &Partition) -> Result<(), ErrorCode> {
+        if leader_knows_producer(partition, self.producer) { Ok(()) } else { Err(self.code) }
+    }
+}
+
+/// Hides a sequence error if another leader may have the missing batches, because producers give up at such an error.
+pub(crate) fn defer_to_new_leader(services: &Services, result: &mut Appending) {
+    if let Err(refused) = result
+        && refused.code == ErrorCode::OutOfOrderSequenceNumber
+        && services.metadata.may_be_replaced(millis(services.config.load().broker().broker_session_timeout_ms))
+    {
+        *refused = ErrorCode::NotLeaderOrFollower.into();
+    }
+}
+
+/// `None` unless the batch has sequence numbers.
+fn start_of(topic: &TopicProduceData, sent: &SentBatch) -> Option<Position> {
+    let header = sent.header.filter(|it| it.has_producer() && it.base_sequence >= 0 && it.last_offset_delta >= 0)?;
+    let mut hasher = DefaultHasher::new();
+    (topic.name.as_str(), topic.topic_id).hash(&mut hasher);
+    Some(Position {
+        topic: hasher.finish(),
+        partition: sent.partition,
+        producer: header.producer_id,
+        epoch: header.producer_epoch,
+        sequence: header.base_sequence,
+    })
+}
+
+/// True for the errors after which every client sends the same batch again.
+fn is_temporary(code: ErrorCode) -> bool {
+    matches!(
+        code,
+        ErrorCode::NotLeaderOrFollower
+            | ErrorCode::UnknownTopicOrPartition
+            | ErrorCode::UnknownTopicId
+            | ErrorCode::NotEnoughReplicas
+            | ErrorCode::KafkaStorageError
+    )
+}
