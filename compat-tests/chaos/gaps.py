@@ -56,4 +56,4 @@ def elected_between_batches(bed: Bed, _report: Report) -> None:
     bed.until("nine batches are stored", lambda: one.end(TOPIC) == 18)
 
 
-SCENARIOS = [("elected-between-batches", elected_between_batches, {})]
+SCENARIOS: list[tuple[str, object, dict[str, object]]] = [("elected-between-batches", elected_between_batches, {})]
