@@ -17,6 +17,7 @@ from harness.cluster import Cluster
 from harness.report import log
 from harness.volume import ask as page
 from pulse import Pulse
+from renumbering import Renumbering
 
 PARTITIONS = 6
 LENGTH = 300
@@ -105,6 +106,7 @@ class Bed:
         self.unwell = set()
         self.marks = 0
         self.ledger = self.witness = None
+        self.renumbering = Renumbering(lambda: self.ledger.unacknowledged())
         # What the nodes stand on, if it is something that can fail: their network, disks or clocks.
         self.stage = prepare(self.cluster, work) if prepare else None
 
@@ -147,8 +149,8 @@ class Bed:
         """Creates the topic and begins the load; every partition has been acknowledged something."""
         self.create(TOPIC, self.partitions, settings, replicas)
         self.whole()
-        self.ledger = load.Ledger(self.cluster.bootstrap, TOPIC, self.partitions, LENGTH,
-                                  {"acks": "all", "enable.idempotence": True, **QUICK_CLIENT}, PAUSE_S)
+        producer = {"acks": "all", "enable.idempotence": True, **QUICK_CLIENT, **self.renumbering.settings}
+        self.ledger = load.Ledger(self.cluster.bootstrap, TOPIC, self.partitions, LENGTH, producer, PAUSE_S)
         self.witness = Witness(self.cluster.bootstrap, TOPIC, self.partitions)
         self.ledger.start()
         self.witness.start()
@@ -253,7 +255,11 @@ class Bed:
         if not self.ledger.stopping.is_set():
             self.serves()
             self.ledger.stop()
-        found = load.verify(self.cluster.bootstrap, self.ledger, True)
+        found = load.verify(self.cluster.bootstrap, self.ledger, exactly_once=False)
+        for partition, records in enumerate(found):
+            for number, places in records.items():
+                if len(places) > ((partition, number) in self.renumbering.records) + 1:
+                    raise AssertionError(f"partition {partition}: record {number} is stored at {places}")
         self.witness.stop()
         for partition, read in enumerate(self.witness.read):
             for offset, number in read.items():

@@ -159,6 +159,12 @@ class Ledger:
             self.longest_gap[partition] = max(self.longest_gap[partition], now - self.last_ack[partition])
         self.last_ack[partition] = now
 
+    def unacknowledged(self):
+        """(partition, number) of the records that were sent and are not acknowledged yet."""
+        with self.changed:
+            return [(partition, number) for partition, sent in enumerate(self.sent) for number in range(sent)
+                    if number not in self.acked[partition]]
+
     def take_longest_gap(self):
         """The longest time that any partition was without an acknowledgement since this was last asked."""
         with self.changed:
