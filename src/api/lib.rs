@@ -61,6 +61,7 @@ mod reply;
 mod request_rights;
 mod sasl_session;
 mod schema_check;
+mod sent_batch;
 mod sequence_gaps;
 mod settings_check;
 pub mod share;

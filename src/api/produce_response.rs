@@ -13,6 +13,7 @@ use crate::redirects::Redirects;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicId};
+use ottla_broker::deadlines::millis;
 use ottla_partitions::{AppendRefused, Produced};
 
 /// One partition's part of the request: an appended batch that waits to be acknowledged, or why there is none.
@@ -25,6 +26,14 @@ pub(super) struct TopicAppends {
     /// `None` if there is no such topic.
     pub id: Option<TopicId>,
     pub partitions: Vec<(PartitionIndex, Appending)>,
+}
+
+/// Hides a sequence error if another leader may have the missing batches, because producers give up at such an error.
+pub(super) fn defer_to_new_leader(services: &Services, refused: &mut AppendRefused) {
+    let session = millis(services.config.load().broker().broker_session_timeout_ms);
+    if refused.code == ErrorCode::OutOfOrderSequenceNumber && services.metadata.may_be_replaced(session) {
+        *refused = ErrorCode::NotLeaderOrFollower.into();
+    }
 }
 
 /// Waits until every appended batch may be answered.

@@ -15,13 +15,10 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use kafka_protocol::messages::produce_request::TopicProduceData;
 use parking_lot::Mutex;
 
-use crate::context::Services;
-use crate::produce_response::Appending;
-use crate::refusals::batches::SentBatch;
+use crate::sent_batch::SentBatch;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, ProducerId};
-use ottla_broker::deadlines::millis;
-use ottla_partitions::{Partition, leader_knows_producer};
+use ottla_partitions::{AppendRefused, Partition, leader_knows_producer};
 
 /// A gap is forgotten after this many Produce requests. Idempotent producers have at most five in flight.
 const REQUESTS_KEPT: u8 = 16;
@@ -29,11 +26,11 @@ const REQUESTS_KEPT: u8 = 16;
 const GAPS_MAX: usize = 1000;
 
 #[derive(Default)]
-pub(crate) struct SequenceGaps(Mutex<BTreeMap<Position, Gap>>);
+pub(crate) struct SequenceGaps(Mutex<BTreeMap<BatchStart, Gap>>);
 
 /// Where a batch starts in the sequence of its producer.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
-struct Position {
+struct BatchStart {
     /// A hash of the name or ID in the request: the topic may not exist, and its name may have any length.
     topic: u64,
     partition: PartitionIndex,
@@ -69,15 +66,20 @@ impl SequenceGaps {
     }
 
     /// Blames a sequence error on the gap `before` the batch, and records the gap that a temporary error leaves.
-    pub(crate) fn note(&self, topic: &TopicProduceData, sent: &SentBatch, before: Option<Gap>, result: &mut Appending) {
-        let Err(refused) = result else { return };
+    pub(crate) fn note(
+        &self,
+        topic: &TopicProduceData,
+        sent: &SentBatch,
+        before: Option<Gap>,
+        refused: &mut AppendRefused,
+    ) {
         if let (ErrorCode::OutOfOrderSequenceNumber, Some(gap)) = (refused.code, before) {
             *refused = gap.code.into();
         }
         let (Some(start), Some(header)) = (start_of(topic, sent), sent.header) else { return };
         let mut gaps = self.0.lock();
         if is_temporary(refused.code) && gaps.len() < GAPS_MAX {
-            let end = Position { sequence: header.last_sequence().checked_add(1).unwrap_or(0), ..start };
+            let end = BatchStart { sequence: header.last_sequence().checked_add(1).unwrap_or(0), ..start };
             gaps.insert(end, Gap { code: refused.code, producer: start.producer, requests_left: REQUESTS_KEPT });
         }
     }
@@ -90,22 +92,12 @@ impl Gap {
     }
 }
 
-/// Hides a sequence error if another leader may have the missing batches, because producers give up at such an error.
-pub(crate) fn defer_to_new_leader(services: &Services, result: &mut Appending) {
-    if let Err(refused) = result
-        && refused.code == ErrorCode::OutOfOrderSequenceNumber
-        && services.metadata.may_be_replaced(millis(services.config.load().broker().broker_session_timeout_ms))
-    {
-        *refused = ErrorCode::NotLeaderOrFollower.into();
-    }
-}
-
 /// `None` unless the batch has sequence numbers.
-fn start_of(topic: &TopicProduceData, sent: &SentBatch) -> Option<Position> {
+fn start_of(topic: &TopicProduceData, sent: &SentBatch) -> Option<BatchStart> {
     let header = sent.header.filter(|it| it.has_producer() && it.base_sequence >= 0 && it.last_offset_delta >= 0)?;
     let mut hasher = DefaultHasher::new();
     (topic.name.as_str(), topic.topic_id).hash(&mut hasher);
-    Some(Position {
+    Some(BatchStart {
         topic: hasher.finish(),
         partition: sent.partition,
         producer: header.producer_id,

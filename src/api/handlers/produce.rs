@@ -31,10 +31,10 @@ use crate::authorizer::{Operation, ResourceType};
 use crate::context::Context;
 use crate::delay_topics;
 use crate::new_state::admit_producer;
-use crate::produce_response::{Appending, TopicAppends, respond, wait_for_acks};
-use crate::refusals::batches::SentBatch;
+use crate::produce_response::{Appending, TopicAppends, defer_to_new_leader, respond, wait_for_acks};
 use crate::reply::Reply;
-use crate::sequence_gaps::{Gap, defer_to_new_leader};
+use crate::sent_batch::SentBatch;
+use crate::sequence_gaps::Gap;
 use crate::transactional_batches::verify_produced;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
@@ -78,8 +78,10 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
                 }
                 (Err(code), _) | (Ok(_), Err(code)) => Err(code.into()),
             };
-            defer_to_new_leader(&ctx.services, &mut outcome);
-            gaps.note(&topic_data, &sent, gap, &mut outcome);
+            if let Err(refused) = &mut outcome {
+                defer_to_new_leader(&ctx.services, refused);
+                gaps.note(&topic_data, &sent, gap, refused);
+            }
             match (&outcome, topic, ctx.registered()) {
                 (Ok(_), Ok(topic), Some(client)) => client.wrote(topic.id, sent.bytes, ctx.received),
                 (Err(refused), Ok(topic), _) => ctx.note_refused_batch(topic, sent, refused),

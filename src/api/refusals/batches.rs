@@ -1,10 +1,10 @@
 //! Keeps the refusals of produced batches, with the numbers that decided.
 
-use kafka_protocol::messages::produce_request::PartitionProduceData;
 use kafka_protocol::messages::produce_response::TopicProduceResponse;
 
 use super::reason_of;
 use crate::context::Context;
+use crate::sent_batch::SentBatch;
 use ottla_admin::refusals::RefusalRemedy;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::PartitionIndex;
@@ -18,21 +18,6 @@ use ottla_security::acl::ResourceType;
 
 /// A partition with more producers is not searched for the one that was refused.
 const PRODUCERS_SEARCHED_MAX: usize = 1000;
-
-/// What is remembered of a batch while it is appended.
-#[derive(Clone, Copy)]
-pub(crate) struct SentBatch {
-    pub partition: PartitionIndex,
-    pub bytes: usize,
-    pub header: Option<BatchHeader>,
-}
-
-impl SentBatch {
-    pub(crate) fn of(data: &PartitionProduceData) -> SentBatch {
-        let records = data.records.as_deref().unwrap_or_default();
-        SentBatch { partition: data.index, bytes: records.len(), header: BatchHeader::parse(records).ok() }
-    }
-}
 
 impl Context {
     /// Keeps the refusal of a batch, unless its producer only has to look for the leader or to wait a moment.
