@@ -70,8 +70,8 @@ class Witness:
         self.thread.start()
 
     def replace_if_deadlocked(self):
-        """See `pulse.py`."""
-        if self.pulse.has_stopped():
+        """Replaces a consumer that librdkafka has deadlocked. One that ended with an exception is not replaced."""
+        if self.pulse.has_stopped() and self.thread.is_alive():
             log("the witness's client is deadlocked, and is replaced")
             self.start()
 

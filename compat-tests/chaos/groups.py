@@ -82,6 +82,7 @@ class Group:
                             f"{before[place.partition]}"))
                 break
             except KafkaException as error:
+                self.pulses[number].beat()  # the client responds, but emits no statistics during this callback
                 if error.args[0].code() not in PASSING or time.monotonic() > deadline:
                     self.errors.append(error)
                     break

@@ -15,9 +15,10 @@ class Pulse:
 
     def __init__(self) -> None:
         self.last = time.monotonic()
-        self.settings = {"statistics.interval.ms": 1000, "stats_cb": self._beat}
+        self.settings = {"statistics.interval.ms": 1000, "stats_cb": self.beat}
 
-    def _beat(self, _statistics: str) -> None:
+    def beat(self, _statistics: str = "") -> None:
+        """Notes that the client is alive."""
         self.last = time.monotonic()
 
     def has_stopped(self) -> bool:

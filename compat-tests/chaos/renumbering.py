@@ -11,7 +11,9 @@ import sys
 from collections.abc import Callable, Iterable
 
 # The name of a broker thread ends with the broker's ID.
-EVENT = re.compile(r"(?P<kind>DRAIN|ERRSEQ) .*?\[thrd:\S+/(?P<broker>\d+)\]: .*?\S+ \[(?P<partition>\d+)\]")
+PLACE = r" .*?\[thrd:\S+/(?P<broker>\d+)\]: .*?\S+ \[(?P<partition>\d+)\]"
+REJECTION = re.compile(f"MSGSET{PLACE}.*encountered error: (?!.*out of order)")
+GAP = re.compile(f"ERRSEQ{PLACE}")
 
 
 class Renumbering(logging.Handler):
@@ -25,15 +27,14 @@ class Renumbering(logging.Handler):
         self.rejected_by: dict[str, str] = {}
         logger = logging.Logger("producer")
         logger.addHandler(self)
-        self.settings = {"debug": "eos", "logger": logger}
+        self.settings = {"debug": "msg", "logger": logger}
 
     def emit(self, record: logging.LogRecord) -> None:
         """A gap that is reported by the broker that rejected the missing batch excuses nothing."""
         line = record.getMessage()
-        event = EVENT.match(line)
         if record.levelno > logging.DEBUG or line.startswith("ERRSEQ"):
             print(line, file=sys.stderr)
-        if event and event["kind"] == "DRAIN":
-            self.rejected_by[event["partition"]] = event["broker"]
-        elif event and self.rejected_by.get(event["partition"]) != event["broker"]:
+        if rejection := REJECTION.match(line):
+            self.rejected_by[rejection["partition"]] = rejection["broker"]
+        elif (gap := GAP.match(line)) and self.rejected_by.get(gap["partition"]) != gap["broker"]:
             self.records.update(self.unacknowledged())
