@@ -32,7 +32,8 @@ impl MirrorInvocation<'_> {
         let diverged = diverged.ok_or_else(|| late(&reason))??;
         Box::pin(self.save(&diverged, file)).await.map_err(|why| format!("{why}.\n{GOES_ON}."))?;
         let saved = BTreeSet::from_iter(diverged.into_keys().map(|name| name.topic));
-        self.give(MirrorAction::DropDiverged(Vec::from_iter(saved))).await?;
+        let dropped = self.give(MirrorAction::DropDiverged(Vec::from_iter(saved))).await;
+        dropped.map_err(|why| format!("{}.\n{GOES_ON}.", why.trim_end_matches('.')))?;
         let truncated = env.timeout(timeout, Box::pin(await_truncated(self.client, chosen, &mut reason))).await;
         truncated.ok_or_else(|| late(&reason))??;
         let mirror = self.find().await?;

@@ -465,9 +465,11 @@ def test_acl_of_both_clusters_is_revoked(work: Path) -> None:
         assert "leaver" not in theirs.ottla("acls") and "stayer" in theirs.ottla("acls")
 
 
-def test_start_instead_of_a_failback(work: Path) -> None:
+@pytest.mark.parametrize("phase", ["saving", "truncating"])
+def test_start_instead_of_a_failback(work: Path, phase: str) -> None:
     """The topic is deleted and copied again. The ACLs and users that either cluster has revoked stay revoked."""
-    theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
+    theirs = site(work / "source", 3 if phase == "truncating" else 1, secured=True)
+    ours = site(work / "target", secured=True)
     with stage(work, theirs, ours) as (source, _target, mirror):
         source.create("orders")
         source.write("orders", value="common")
@@ -483,7 +485,13 @@ def test_start_instead_of_a_failback(work: Path) -> None:
             cluster.ottla("users", "delete", user, "--yes")
         back = reverse(mirror, theirs)
         back.order("--failback", code=1)
+        if phase == "truncating":
+            theirs.nodes[-1].stop()
+            assert "did not complete" in back.order("--failback", "--save", work / "saved", "--timeout", "15s", code=1)
+            assert (work / "saved").exists()
         back.stop("--force", "--topics", "orders")
+        if phase == "truncating":
+            theirs.nodes[-1].start()
         source.delete("orders")
         back.order("--start", "--topics", "orders")
         back.begin_stop()
@@ -495,23 +503,31 @@ def test_start_instead_of_a_failback(work: Path) -> None:
 
 
 def test_other_topic_after_an_abandoned_failback(work: Path) -> None:
-    """The primary stays in use. Copying a topic of the standby must not put the primary's ACLs under its control."""
+    """The primary stays in use. Copying a topic of the standby neither deletes its ACLs nor restores revoked ones."""
     theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
     with stage(work, theirs, ours) as (source, target, mirror):
         source.create("orders")
         source.write("orders", value="common")
-        theirs.allow("stayer", "READ", "GROUP")
+        theirs.ottla("users", "create", "early", given=b"a-password\n")
+        for user in ("early", "stayer"):
+            theirs.allow(user, "READ", "GROUP")
         mirror.start()
-        until("the ACL", lambda: "stayer" in ours.ottla("acls"))
+        until("the copies", lambda: "early" in ours.ottla("users") and "stayer" in ours.ottla("acls"))
         diverge(mirror, "orders")
-        ours.ottla("acls", "remove", "--yes", "--principal", "User:stayer", "--operation", "read", "--group", "*")
+        revoke = ("acls", "remove", "--yes", "--operation", "read", "--group", "*", "--principal")
+        ours.ottla(*revoke, "User:stayer")
+        theirs.ottla(*revoke, "User:early")
+        theirs.ottla("users", "delete", "early", "--yes")
         back = reverse(mirror, theirs)
         back.order("--failback", code=1)
         back.stop("--force", "--topics", "orders")
         target.create("other")
         back.order("--start", "--topics", "other")
+        back.begin_stop("--topics", "other")
+        back.await_obstacle("before the failover")
+        ours.ottla(*revoke, "User:early")
         back.stop("--topics", "other")
-        assert "stayer" in theirs.ottla("acls")
+        assert "stayer" in theirs.ottla("acls") and "early" not in theirs.ottla("acls") + theirs.ottla("users")
 
 
 def follow(heading: str, folder: Path) -> str:

@@ -28,9 +28,10 @@ pub const HANDED_OVER: &str = "HandedOver ";
 const OLDER: &str = "Older ";
 /// Of the ACLs that both clusters have although the mirror has not created them.
 const SHARED: &str = "Shared ";
-/// Of what the source had copied from this cluster, and this cluster had deleted before its failback.
+/// Starts the notes of what the source had copied from this cluster, and this cluster had deleted before its failback.
+/// The prefix alone records that they were looked for.
 pub const REVOKED: &str = "Revoked ";
-/// Of the topics whose failback has begun and has not reached truncation, even if it was abandoned.
+/// Starts the notes of the topics whose failback has begun and has not completed, even if it was abandoned.
 pub const UNFINISHED: &str = "Unfinished ";
 /// Of the erasures that this cluster had and the source had not, at a failback.
 pub const UNSHARED: &str = "Unshared ";
@@ -43,10 +44,13 @@ pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), Strin
     if before.iter().any(|note| note.starts_with(HANDED_OVER)) && is_second_attempt(link) {
         return take_back(link, local, Vec::new()).await;
     }
-    let unmarked = |note: String| note.strip_prefix(SHARED).unwrap_or(&note).to_owned();
-    let (own, kept): (Vec<String>, Vec<String>) = before.into_iter().map(unmarked).partition(|note| is_of_a_copy(note));
-    if own.is_empty() || !has_stopped_all(link) {
+    let unshared = |note: String| note.strip_prefix(SHARED).unwrap_or(&note).to_owned();
+    let (own, kept): (Vec<String>, Vec<String>) = before.into_iter().map(unshared).partition(|note| is_of_a_copy(note));
+    if !has_stopped_all(link) {
         return Ok(());
+    }
+    if own.is_empty() {
+        return note(link, REVOKED, made(link, REVOKED).into_iter().filter(|note| note != REVOKED)).await;
     }
     let kept = Vec::from_iter(kept.into_iter().filter(|it| !it.starts_with(REVOKED) && !it.starts_with(UNSHARED)));
     let has = BTreeSet::from_iter(local.describe_acls(&AclFilter::ALL).await.unwrap_or_default());
@@ -61,24 +65,44 @@ pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), Strin
 /// For a failback: what either cluster had copied from the other follows the source again, also its deletion. `copies`
 /// are the notes of the source's mirrors.
 pub async fn take_back(link: &MirrorLink, local: &KafkaClient, copies: Vec<String>) -> Result<(), String> {
+    let present = present(link, local).await?;
+    let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
+    let (handed, kept): (Vec<String>, Vec<String>) = before.into_iter().partition(|it| it.starts_with(HANDED_OVER));
+    let all = handed.iter().chain(&copies).map(|note| unmarked(note));
+    let own = all.filter(|it| is_of_a_copy(it) && !is_deleted(it, &present)).map(str::to_owned);
+    let notes = BTreeSet::from_iter(own.chain(kept).chain(revoked(&copies, &present)));
+    link.change(MirrorChange::Copies(Vec::from_iter(notes))).await.map(drop)
+}
+
+/// Keeps the mirror from copying back the ACLs and users that this cluster has deleted. Unlike [`take_back`], it leaves
+/// the others under this cluster's control.
+pub async fn note_revoked(link: &MirrorLink, local: &KafkaClient, copies: &[String]) -> Result<(), String> {
+    let present = present(link, local).await?;
+    note(link, REVOKED, made(link, REVOKED).into_iter().chain(revoked(copies, &present))).await
+}
+
+/// The notes of this cluster's users, and of its ACLs that are in the mirror's scope.
+async fn present(link: &MirrorLink, local: &KafkaClient) -> Result<BTreeSet<String>, String> {
     let has = match local.describe_acls(&AclFilter::ALL).await {
         Err(why) if why.code() == ErrorCode::SecurityDisabled => Vec::new(),
         described => described?,
     };
-    let in_scope = BTreeSet::from_iter(has.iter().filter(|acl| link.settings.acls.has(acl)).map(Acl::to_string));
-    let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
-    let (handed, kept): (Vec<String>, Vec<String>) = before.into_iter().partition(|it| it.starts_with(HANDED_OVER));
-    let users = BTreeSet::from_iter(credentials_of(&link.parts.metadata.image()).map(|it| user_note(&it)));
-    let is_gone = |note: &&str| match note.starts_with(ACL) {
-        true => !in_scope.contains(*note),
-        false => note.starts_with(USER) && !users.contains(*note),
-    };
-    let plain = |note: &String| note.strip_prefix(HANDED_OVER).or(note.strip_prefix(SHARED)).unwrap_or(note).to_owned();
-    let (handed, copies) = (Vec::from_iter(handed.iter().map(plain)), Vec::from_iter(copies.iter().map(plain)));
-    let revoked = copies.iter().map(String::as_str).filter(is_gone).map(|note| format!("{REVOKED}{note}"));
-    let (all, kept) = (handed.iter().chain(&copies).map(String::as_str), kept.into_iter().chain(revoked));
-    let own = all.filter(|it| is_of_a_copy(it) && !is_gone(it)).map(str::to_owned);
-    link.change(MirrorChange::Copies(Vec::from_iter(BTreeSet::from_iter(own.chain(kept))))).await.map(drop)
+    let acls = has.iter().filter(|acl| link.settings.acls.has(acl)).map(Acl::to_string);
+    Ok(acls.chain(credentials_of(&link.parts.metadata.image()).map(|it| user_note(&it))).collect())
+}
+
+fn revoked(copies: &[String], present: &BTreeSet<String>) -> Vec<String> {
+    let deleted = copies.iter().map(|note| unmarked(note)).filter(|note| is_deleted(note, present));
+    let looked_for = (!copies.is_empty()).then_some("");
+    deleted.chain(looked_for).map(|note| format!("{REVOKED}{note}")).collect()
+}
+
+fn is_deleted(note: &str, present: &BTreeSet<String>) -> bool {
+    (note.starts_with(ACL) || note.starts_with(USER)) && !present.contains(note)
+}
+
+fn unmarked(note: &str) -> &str {
+    note.strip_prefix(HANDED_OVER).or(note.strip_prefix(SHARED)).unwrap_or(note)
 }
 
 /// True if all topics are copied from the beginning, so that nothing of an earlier stop is in use.

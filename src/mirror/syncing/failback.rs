@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::access::UNFINISHED;
+use super::access::{REVOKED, UNFINISHED};
 use super::notices::{Area, Notices};
 use super::{access, divergence, erasures, topic_settings};
 use crate::link::MirrorLink;
@@ -39,9 +39,7 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
         edited.await.map_err(|why| why.to_string())
     };
     let steps = async {
-        if topics.is_empty() {
-            return Ok(());
-        }
+        note_unfinished(link, &completed(link, &image), false).await?;
         note_unfinished(link, &[names(Erasing), names(Saving), names(Resetting)].concat(), true).await?;
         if within(Erasing).next().is_some() {
             let takeover = takeover(link).await?;
@@ -57,7 +55,6 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
             rewind_groups(link, local, &cuts, &mut notices).await?;
             if !notices.is_blocking() {
                 next(Resetting, Truncating).await?;
-                note_unfinished(link, &names(Resetting), false).await?;
             }
         }
         Ok::<(), String>(())
@@ -87,24 +84,45 @@ pub async fn check_again(link: &MirrorLink, names: &[String]) -> Result<(), Stri
     erasures::exchange(link, local, names, &takeover.copies, &epochs).await
 }
 
-/// Takes the step for ACLs and users when the topic of an abandoned failback is copied again. Otherwise `--start` would
-/// restore the permissions that this cluster has revoked, and keep those that the source has revoked.
+/// Keeps `--start` after an abandoned failback from restoring the ACLs and users that this cluster has revoked. If a
+/// topic of that failback is copied again, this cluster also follows the source's revocations.
 pub async fn finish_abandoned(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
     let (image, notes) = (link.parts.metadata.image(), access::made(link, UNFINISHED));
+    let topic = |name: &str| image.topics.by_name(name);
+    let is_abandoned = |name: &&str| {
+        topic(name).is_none_or(|topic| Failback::running(&image, topic).is_none() && !is_complete(&image, topic))
+    };
     let is_copied = |name: &&str| {
-        let note = image.topics.by_name(name).and_then(|topic| MirroredTopic::of(&image, topic));
+        let note = topic(name).and_then(|topic| MirroredTopic::of(&image, topic));
         note.is_some_and(|note| note.mirror == link.name && note.is_closed())
     };
-    let names = notes.iter().filter_map(|note| note.strip_prefix(UNFINISHED)).filter(is_copied);
-    let names = Vec::from_iter(names.map(str::to_owned));
-    if names.is_empty() {
+    let abandoned = Vec::from_iter(notes.iter().filter_map(|note| note.strip_prefix(UNFINISHED)).filter(is_abandoned));
+    let copied = Vec::from_iter(abandoned.iter().copied().filter(is_copied).map(str::to_owned));
+    if !copied.is_empty() {
+        access::take_back(link, local, takeover(link).await?.copies).await?;
+        return note_unfinished(link, &copied, false).await;
+    }
+    if abandoned.is_empty() || access::has_stopped_all(link) || access::made(link, REVOKED).contains(REVOKED) {
         return Ok(());
     }
-    access::take_back(link, local, takeover(link).await?.copies).await?;
-    note_unfinished(link, &names, false).await
+    access::note_revoked(link, local, &takeover(link).await?.copies).await
+}
+
+/// The topics that are noted as unfinished although all their partitions have been truncated.
+fn completed(link: &MirrorLink, image: &ClusterImage) -> Vec<String> {
+    let notes = access::made(link, UNFINISHED);
+    let topics = notes.iter().filter_map(|note| image.topics.by_name(note.strip_prefix(UNFINISHED)?));
+    topics.filter(|topic| is_complete(image, topic)).map(|topic| topic.name.to_string()).collect()
+}
+
+fn is_complete(image: &ClusterImage, topic: &Topic) -> bool {
+    Failback::last(image, topic).is_some_and(|failback| failback.cuts.is_empty())
 }
 
 async fn note_unfinished(link: &MirrorLink, topics: &[String], is_unfinished: bool) -> Result<(), String> {
+    if topics.is_empty() {
+        return Ok(());
+    }
     let mut notes = access::made(link, UNFINISHED);
     for note in topics.iter().map(|topic| format!("{UNFINISHED}{topic}")) {
         match is_unfinished {
