@@ -227,7 +227,8 @@ fn round(broker: &Broker, honest: &mut Honest, first: usize, count: usize) {
 
 #[test]
 fn lies_hurt_nobody() {
-    let broker = Broker::alone(&[("auto.create.topics.enable", "false")]);
+    // Generated numbers are often 1. A valid UnregisterBroker for this node would rightly interrupt the honest client.
+    let broker = Broker::alone(&[("auto.create.topics.enable", "false"), ("node.id", "4711")]);
     let panics = count_panics();
     broker.client().coordinator("group");
     let (mut busy, mut bystander) = (Honest::new(&broker, "busy"), Honest::new(&broker, "bystander"));
