@@ -76,6 +76,9 @@ impl World {
             Ok(created.and_then(|mut created| created.remove(0)).map(drop).map_err(|refused| refused.to_string())?)
         });
         self.watch("the topic does not reach every node", |world| Ok(world.all_serve_the_topic()))?;
+        // The controller applies what the other two have synced, possibly before its own sync completes.
+        let synced_ms = self.cluster.run.now_ms() + 10 * self.cluster.plan.disk_delay.as_millis() as u64;
+        self.watch("time does not pass", |world| Ok(world.cluster.run.now_ms() >= synced_ms))?;
         History::of(&services.metadata.image()).ok_or_else(|| "the cluster has no history".into())
     }
 
