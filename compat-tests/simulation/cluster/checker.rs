@@ -672,6 +672,8 @@ fn settled(cluster: &Cluster, id: TopicIdPartition, registration: &PartitionRegi
 fn check_step((min_isr, is_quiet): (usize, bool), before: &ClusterImage, after: &ClusterImage) -> Verdict {
     for topic in after.topics.iter().filter(|topic| &*topic.name != FRAGILE) {
         let earlier = before.topics.by_id(topic.id);
+        let settings = after.settings.of(ResourceKind::Topic, &topic.name);
+        let min_isr = settings.get("min.insync.replicas").and_then(|own| own.parse().ok()).unwrap_or(min_isr);
         for (index, now) in (0..).zip(&topic.partitions) {
             let was = earlier.and_then(|topic| topic.partition(index));
             if was == Some(now) {
