@@ -28,6 +28,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use cluster::balancing::run_balancing;
 use cluster::delays::run_delays;
+use cluster::divergence::run_divergence;
 use cluster::full_disk::run_full_disk;
 use cluster::lost_majority::run_lost_majority;
 use cluster::mirroring::run_mirroring;
@@ -45,6 +46,8 @@ use report::{BrokenInvariant, Report};
 const SEEDS: u64 = 60;
 const CLUSTER_SEEDS: u64 = 6;
 const LOST_MAJORITY_SEEDS: u64 = 24;
+/// Of a cluster whose former leader truncates an idle partition.
+const DIVERGENCE_SEEDS: u64 = 8;
 /// Of a cluster with a schema registry.
 const REGISTRY_SEEDS: u64 = 6;
 /// Of a cluster with a delay topic.
@@ -128,6 +131,11 @@ fn cluster_seeds_keep_every_invariant() {
 #[test]
 fn lost_majority_seeds_elect_no_empty_log() {
     play_seeds("lost_majority_seeds_elect_no_empty_log", LOST_MAJORITY_SEEDS, run_lost_majority);
+}
+
+#[test]
+fn divergence_seeds_learn_the_high_watermark() {
+    play_seeds("divergence_seeds_learn_the_high_watermark", DIVERGENCE_SEEDS, run_divergence);
 }
 
 #[test]
@@ -265,7 +273,11 @@ fn every_sabotage_is_found() {
 #[cfg(feature = "sabotage")]
 #[test]
 fn every_sabotage_of_a_cluster_is_found() {
-    find(sabotage::OF_CLUSTERS, 700, run_cluster);
+    // Random faults expose this one in about one seed of a thousand.
+    let (directed, random): (Vec<_>, Vec<_>) =
+        sabotage::OF_CLUSTERS.iter().partition(|fault| **fault == sabotage::ToldWithDivergence);
+    find(&directed, DIVERGENCE_SEEDS, run_divergence);
+    find(&random, 700, run_cluster);
 }
 
 #[cfg(feature = "sabotage")]

@@ -91,7 +91,7 @@ async fn fill(mut client: Client, free_bytes: u64, is_filled: Rc<Cell<bool>>) ->
             batch.push(client.wall_ms(), Some(key.as_bytes()), Some(&[record; 800]), &[]);
         }
         let is_full = disks.records.space().is_some_and(|space| space.usable_bytes <= free_bytes);
-        if is_full || append(&mut client, (0, (TOPIC, number % PARTITIONS)), batch.build()).await.is_none() {
+        if is_full || append(&mut client, (0, (TOPIC, number % PARTITIONS)), -1, batch.build()).await.is_none() {
             break;
         }
     }

@@ -12,6 +12,7 @@ pub mod balancing;
 pub mod checker;
 pub mod copies;
 pub mod delays;
+pub mod divergence;
 mod evenness;
 pub mod full_disk;
 pub mod lost_majority;

@@ -315,7 +315,7 @@ async fn write(mut client: Client, tp: TopicPartition, acknowledged: Rc<Acknowle
         let value = Bytes::from(format!("{number}-").repeat(client.rng.random_range(1..200)));
         let mut batch = BatchBuilder::new(client.wall_ms());
         batch.push(client.wall_ms(), Some(&key), Some(&value), &[]);
-        match append(&mut client, (leader, tp), batch.build()).await {
+        match append(&mut client, (leader, tp), -1, batch.build()).await {
             Some(offset) => drop(acknowledged.records.borrow_mut().entry(tp).or_default().insert(offset, (key, value))),
             None => client.refresh().await,
         }
@@ -323,10 +323,15 @@ async fn write(mut client: Client, tp: TopicPartition, acknowledged: Rc<Acknowle
     Ok(())
 }
 
-/// Sends a batch with acks=all. Returns its offset if it was acknowledged.
-pub(super) async fn append(client: &mut Client, (node, tp): (usize, TopicPartition), batch: Bytes) -> Option<i64> {
+/// Sends a batch. Returns its offset if it was acknowledged.
+pub(super) async fn append(
+    client: &mut Client,
+    (node, tp): (usize, TopicPartition),
+    acks: i16,
+    batch: Bytes,
+) -> Option<i64> {
     let topic = Named { name: tp.0, id: uuid::Uuid::nil(), by_id: false };
-    let response = client.ask(node, 9, requests::produce(topic, tp.1, -1, batch)).await?;
+    let response = client.ask(node, 9, requests::produce(topic, tp.1, acks, batch)).await?;
     let outcome = response.responses.first()?.partition_responses.first()?;
     (outcome.error_code == 0).then_some(outcome.base_offset)
 }
