@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 
 use crate::packs::{Packs, id_of};
 use crate::tier_error::TierError;
+use crate::unchecked::read_confirmed;
 use ottla_image::tier::PackId;
 
 const FOLDER: &str = "foreign";
@@ -25,7 +26,7 @@ impl Packs {
         let Some(name) = generations.filter(|it| *it <= generation).max().map(name_of) else {
             return Ok(BTreeSet::new());
         };
-        let text = self.bucket().get(&name).await.map_err(|error| TierError::of(&name, error))?;
+        let text = read_confirmed(&name, || self.bucket().get(&name)).await?;
         let packs = String::from_utf8_lossy(&text).lines().map(id_of).collect::<Option<_>>();
         packs.ok_or_else(|| {
             TierError::Unreadable(format!("{name} is damaged: each line must be the name of an object under packs/"))

@@ -31,6 +31,7 @@ mod run;
 mod tests;
 mod tier;
 mod tier_error;
+mod unchecked;
 
 pub use cache::{TierBatches, TierRead, TierReading, Wake};
 pub use index::{IndexContents, IndexedLog, IndexedPack};

@@ -9,6 +9,7 @@ use bytes::Bytes;
 
 use crate::packs::Packs;
 use crate::tier_error::TierError;
+use crate::unchecked::read_confirmed;
 use ottla_base::formats;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_encryption::DataKey;
@@ -60,7 +61,7 @@ impl RestorePointName {
 impl Packs {
     pub async fn restore_point_head(&self, name: RestorePointName) -> Result<RestorePointHead, TierError> {
         let name = name.to_string();
-        let bytes = self.bucket().get_range(&name, 0..HEAD_BYTES).await.map_err(|error| TierError::of(&name, error))?;
+        let bytes = read_confirmed(&name, || self.bucket().get_range(&name, 0..HEAD_BYTES)).await?;
         let mut fields = FieldReader::new(&bytes);
         let (magic, written_ms, wrapped_bytes, root) = (fields.u32()?, fields.i64()?, fields.u32()?, fields.u64()?);
         match magic == MAGIC {
