@@ -210,6 +210,11 @@ impl Failback {
         Failback::last(image, topic).is_some_and(|it| !it.cuts.is_empty())
     }
 
+    /// True if the topic's last failback has truncated all its partitions.
+    pub fn is_complete(image: &ClusterImage, topic: &Topic) -> bool {
+        Failback::last(image, topic).is_some_and(|it| it.cuts.is_empty())
+    }
+
     pub(crate) fn record(name: &str, failback: Option<&Failback>) -> MetadataRecord {
         let (name, value) = (format!("{TOPICS}{name}"), failback.and_then(|it| serde_json::to_string(it).ok()));
         MetadataRecord::Config { kind: ResourceKind::Broker, name, key: FAILBACK.to_owned(), value }

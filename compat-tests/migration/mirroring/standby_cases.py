@@ -470,7 +470,7 @@ def test_start_instead_of_a_failback(work: Path, phase: str) -> None:
     """The topic is deleted and copied again. The ACLs and users that either cluster has revoked stay revoked."""
     theirs = site(work / "source", 3 if phase == "truncating" else 1, secured=True)
     ours = site(work / "target", secured=True)
-    with stage(work, theirs, ours) as (source, _target, mirror):
+    with stage(work, theirs, ours) as (source, target, mirror):
         source.create("orders")
         source.write("orders", value="common")
         for user in ("early", "late", "stayer"):
@@ -500,6 +500,21 @@ def test_start_instead_of_a_failback(work: Path, phase: str) -> None:
         back.stop()
         for listing in (theirs.ottla("users"), theirs.ottla("acls")):
             assert "stayer" in listing and "early" not in listing and "late" not in listing, listing
+
+        # The user stays revoked after the stop, until the standby has deleted it too.
+        def await_round(marker: str) -> None:
+            ours.ottla("users", "create", marker, given=b"a-password\n")
+            until(f"user {marker}", lambda: marker in theirs.ottla("users"))
+
+        target.create("other")
+        back.order("--start", "--topics", "other")
+        await_round("first")
+        assert "early" not in theirs.ottla("users")
+        ours.ottla("users", "delete", "early", "--yes")
+        await_round("second")
+        ours.ottla("users", "create", "early", given=b"another-password\n")
+        ours.allow("early", "READ", "GROUP")
+        until("the new user and ACL", lambda: "early" in theirs.ottla("users") and "early" in theirs.ottla("acls"))
 
 
 def test_other_topic_after_an_abandoned_failback(work: Path) -> None:

@@ -29,7 +29,7 @@ const OLDER: &str = "Older ";
 /// Of the ACLs that both clusters have although the mirror has not created them.
 const SHARED: &str = "Shared ";
 /// Starts the notes of what the source had copied from this cluster, and this cluster had deleted before its failback.
-/// The prefix alone records that they were looked for.
+/// Such a note lasts while only the source has the ACL or user. The prefix alone records that they were looked for.
 pub const REVOKED: &str = "Revoked ";
 /// Starts the notes of the topics whose failback has begun and has not completed, even if it was abandoned.
 pub const UNFINISHED: &str = "Unfinished ";
@@ -44,22 +44,22 @@ pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), Strin
     if before.iter().any(|note| note.starts_with(HANDED_OVER)) && is_second_attempt(link) {
         return take_back(link, local, Vec::new()).await;
     }
-    let unshared = |note: String| note.strip_prefix(SHARED).unwrap_or(&note).to_owned();
-    let (own, kept): (Vec<String>, Vec<String>) = before.into_iter().map(unshared).partition(|note| is_of_a_copy(note));
     if !has_stopped_all(link) {
         return Ok(());
     }
+    let unshared = |note: String| note.strip_prefix(SHARED).unwrap_or(&note).to_owned();
+    // Without the bare prefix, the next start looks for revocations again.
+    let notes = before.into_iter().filter(|note| note != REVOKED).map(unshared);
+    let (own, kept): (Vec<String>, Vec<String>) = notes.partition(|note| is_of_a_copy(note));
     if own.is_empty() {
-        return note(link, REVOKED, made(link, REVOKED).into_iter().filter(|note| note != REVOKED)).await;
+        return note(link, "", kept.into_iter()).await;
     }
-    let kept = Vec::from_iter(kept.into_iter().filter(|it| !it.starts_with(REVOKED) && !it.starts_with(UNSHARED)));
+    let kept = Vec::from_iter(kept.into_iter().filter(|it| !it.starts_with(UNSHARED)));
     let has = BTreeSet::from_iter(local.describe_acls(&AclFilter::ALL).await.unwrap_or_default());
     let of_source = link.source.describe_acls(&AclFilter::ALL).await.unwrap_or_default();
     let shared = of_source.iter().filter(|acl| has.contains(acl)).map(Acl::to_string);
     let handed = own.into_iter().chain(shared).map(|it| format!("{HANDED_OVER}{it}"));
-    link.change(MirrorChange::Copies(Vec::from_iter(BTreeSet::from_iter(kept.into_iter().chain(handed)))))
-        .await
-        .map(drop)
+    note(link, "", Vec::from_iter(kept.into_iter().chain(handed)).into_iter()).await
 }
 
 /// For a failback: what either cluster had copied from the other follows the source again, also its deletion. `copies`
@@ -71,7 +71,7 @@ pub async fn take_back(link: &MirrorLink, local: &KafkaClient, copies: Vec<Strin
     let all = handed.iter().chain(&copies).map(|note| unmarked(note));
     let own = all.filter(|it| is_of_a_copy(it) && !is_deleted(it, &present)).map(str::to_owned);
     let notes = BTreeSet::from_iter(own.chain(kept).chain(revoked(&copies, &present)));
-    link.change(MirrorChange::Copies(Vec::from_iter(notes))).await.map(drop)
+    note(link, "", notes.into_iter()).await
 }
 
 /// Keeps the mirror from copying back the ACLs and users that this cluster has deleted. Unlike [`take_back`], it leaves
@@ -79,6 +79,23 @@ pub async fn take_back(link: &MirrorLink, local: &KafkaClient, copies: Vec<Strin
 pub async fn note_revoked(link: &MirrorLink, local: &KafkaClient, copies: &[String]) -> Result<(), String> {
     let present = present(link, local).await?;
     note(link, REVOKED, made(link, REVOKED).into_iter().chain(revoked(copies, &present))).await
+}
+
+/// Returns those of `missing`, the notes of one kind that only the source has, that this cluster has revoked. Forgets
+/// the other revocations of that kind, so that an ACL or user is copied if the source later creates it again.
+pub async fn retain_revoked(
+    link: &MirrorLink,
+    kind: &str,
+    mut missing: BTreeSet<String>,
+) -> Result<BTreeSet<String>, String> {
+    let prefix = format!("{REVOKED}{kind}");
+    let revoked = made(link, &prefix);
+    missing.retain(|note| revoked.contains(&format!("{REVOKED}{note}")));
+    if missing.len() < revoked.len() {
+        let kept = Vec::from_iter(missing.iter().map(|note| format!("{REVOKED}{note}")));
+        note(link, &prefix, kept.into_iter()).await?;
+    }
+    Ok(missing)
 }
 
 /// The notes of this cluster's users, and of its ACLs that are in the mirror's scope.
@@ -156,7 +173,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     if link.settings.acls.is_empty() {
         return Ok(());
     }
-    let Some(mut wanted) = source_acls(link).await? else {
+    let Some(listed) = source_acls(link).await? else {
         notices.leave_out(None, "the source does not support the ACL API, so no ACLs are copied");
         return Ok(());
     };
@@ -164,14 +181,14 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     let image = link.parts.metadata.image();
     let topics = MirroredTopic::existing(&image, &link.name).map(|(it, note)| (it.name.to_string(), note.is_closed()));
     let topics: BTreeMap<String, bool> = topics.collect();
-    let was_revoked = made(link, REVOKED);
     let was_handed_over = |acl: &Acl| handed_over.contains(&format!("{HANDED_OVER}{acl}"));
     // Those of one topic follow again when it is copied again.
     let is_of_a_mirror = |Acl { pattern, .. }: &Acl| {
         (pattern.resource_type, pattern.pattern_type) == (ResourceType::Topic, PatternType::Literal)
             && topics.get(&pattern.name) == Some(&true)
     };
-    wanted.retain(|acl| link.settings.acls.has(acl) && (!was_handed_over(acl) || is_of_a_mirror(acl)));
+    let is_wanted = |acl: &&Acl| link.settings.acls.has(acl) && (!was_handed_over(acl) || is_of_a_mirror(acl));
+    let mut wanted = Vec::from_iter(listed.iter().filter(is_wanted).cloned());
     wanted.retain(|acl| {
         let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
         let fate = if is_older {
@@ -199,11 +216,11 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     let (wanted, has, mut made) = (BTreeSet::from_iter(wanted), BTreeSet::from_iter(has), made(link, ACL));
     made.extend(has.iter().filter(|acl| is_of_a_mirror(acl) && was_handed_over(acl)).map(Acl::to_string));
     let follows = |acl: &&Acl| !is_of_stopped_topics(&acl.pattern, &topics);
-    let (revoked, new): (Vec<Acl>, Vec<Acl>) = wanted
-        .difference(&has)
-        .filter(follows)
-        .cloned()
-        .partition(|acl| was_revoked.contains(&format!("{REVOKED}{acl}")));
+    let missing = listed.iter().filter(|acl| !has.contains(acl)).map(Acl::to_string).collect();
+    // A source without an authorizer lists no ACLs, although it still stores them.
+    let was_revoked = if listed.is_empty() { BTreeSet::new() } else { retain_revoked(link, ACL, missing).await? };
+    let (revoked, new): (Vec<Acl>, Vec<Acl>) =
+        wanted.difference(&has).filter(follows).cloned().partition(|acl| was_revoked.contains(&acl.to_string()));
     for acl in &revoked {
         let why = format!("the source's {acl} is not copied back: this ACL was deleted here before the failover");
         notices.fail(None, format!("{why}. Delete the ACL at the source, or recreate it here if you need it"));
@@ -295,6 +312,7 @@ pub fn made(link: &MirrorLink, kind: &str) -> BTreeSet<String> {
     mirrored_copies(&link.parts.metadata.image(), &link.name).into_iter().filter(|it| it.starts_with(kind)).collect()
 }
 
+/// Replaces the notes that start with `kind`, unless that changes nothing.
 pub async fn note(link: &MirrorLink, kind: &str, made: impl Iterator<Item = String>) -> Result<(), String> {
     let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
     let after: BTreeSet<String> = before.iter().filter(|it| !it.starts_with(kind)).cloned().chain(made).collect();

@@ -40,7 +40,7 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
     };
     let steps = async {
         note_unfinished(link, &completed(link, &image), false).await?;
-        note_unfinished(link, &[names(Erasing), names(Saving), names(Resetting)].concat(), true).await?;
+        note_running(link).await?;
         if within(Erasing).next().is_some() {
             let takeover = takeover(link).await?;
             let epochs = divergence::check(link, local, cuts(within(Erasing)), &takeover).await?;
@@ -70,6 +70,12 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
     let _ = notices.publish(link);
 }
 
+/// Notes the topics that are in a failback, so that [`finish_abandoned`] knows them even after they are deleted.
+pub async fn note_running(link: &MirrorLink) -> Result<(), String> {
+    let names = Vec::from_iter(running(&link.parts.metadata.image(), &link.name).map(|(it, _)| it.name.to_string()));
+    note_unfinished(link, &names, true).await
+}
+
 /// Repeats the erasure step for those of the topics that wait to be saved. Either cluster may have erased since.
 pub async fn check_again(link: &MirrorLink, names: &[String]) -> Result<(), String> {
     let (image, names) = (link.parts.metadata.image(), BTreeSet::from_iter(names.iter().map(String::as_str)));
@@ -90,7 +96,8 @@ pub async fn finish_abandoned(link: &MirrorLink, local: &KafkaClient) -> Result<
     let (image, notes) = (link.parts.metadata.image(), access::made(link, UNFINISHED));
     let topic = |name: &str| image.topics.by_name(name);
     let is_abandoned = |name: &&str| {
-        topic(name).is_none_or(|topic| Failback::running(&image, topic).is_none() && !is_complete(&image, topic))
+        topic(name)
+            .is_none_or(|topic| Failback::running(&image, topic).is_none() && !Failback::is_complete(&image, topic))
     };
     let is_copied = |name: &&str| {
         let note = topic(name).and_then(|topic| MirroredTopic::of(&image, topic));
@@ -112,11 +119,7 @@ pub async fn finish_abandoned(link: &MirrorLink, local: &KafkaClient) -> Result<
 fn completed(link: &MirrorLink, image: &ClusterImage) -> Vec<String> {
     let notes = access::made(link, UNFINISHED);
     let topics = notes.iter().filter_map(|note| image.topics.by_name(note.strip_prefix(UNFINISHED)?));
-    topics.filter(|topic| is_complete(image, topic)).map(|topic| topic.name.to_string()).collect()
-}
-
-fn is_complete(image: &ClusterImage, topic: &Topic) -> bool {
-    Failback::last(image, topic).is_some_and(|failback| failback.cuts.is_empty())
+    topics.filter(|topic| Failback::is_complete(image, topic)).map(|topic| topic.name.to_string()).collect()
 }
 
 async fn note_unfinished(link: &MirrorLink, topics: &[String], is_unfinished: bool) -> Result<(), String> {

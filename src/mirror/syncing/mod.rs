@@ -128,6 +128,10 @@ impl MirrorSyncer<'_> {
         let link = self.link;
         if goals.is_forced {
             self.stop = DrainedStop::default();
+            // The source may have been unreachable ever since the failback began.
+            if let Err(why) = failback::note_running(link).await {
+                return Some(Area::Failback.error(None, why));
+            }
             return stop::force(link, &self.local, &mut self.groups).await.err();
         }
         let view = SourceView::of(link, &link.source, None).await;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::access::{HANDED_OVER, REVOKED, USER, has_stopped_all, made, note, user_note};
+use super::access::{HANDED_OVER, USER, has_stopped_all, made, note, retain_revoked, user_note};
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use ottla_admin::mirrors::MirrorNotice;
@@ -64,13 +64,11 @@ async fn copy_users(
     notices: &mut Notices,
 ) -> Result<(), String> {
     let by_note = |it: UserCredential| (user_note(&it), it);
-    let mut wanted: BTreeMap<_, _> = wanted.into_iter().filter(|it| choice.has(&it.user)).map(by_note).collect();
     let has: BTreeMap<_, _> = credentials_of(&link.parts.metadata.image()).map(by_note).collect();
-    let revoked = made(link, REVOKED);
-    let is_revoked = |note: &String, _: &mut UserCredential| {
-        !has.contains_key(note) && revoked.contains(&format!("{REVOKED}{note}"))
-    };
-    for (_, UserCredential { user, .. }) in wanted.extract_if(.., is_revoked) {
+    let missing = wanted.iter().map(user_note).filter(|note| !has.contains_key(note)).collect();
+    let revoked = retain_revoked(link, USER, missing).await?;
+    let mut wanted: BTreeMap<_, _> = wanted.into_iter().filter(|it| choice.has(&it.user)).map(by_note).collect();
+    for (_, UserCredential { user, .. }) in wanted.extract_if(.., |note, _| revoked.contains(note)) {
         notices
             .leave_out(None, format!("user {user} is not copied because this cluster deleted it before the failover"));
     }
