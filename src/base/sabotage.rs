@@ -37,7 +37,7 @@ sabotages! {
         AcknowledgedEarly
         DeliveriesUncounted;
     /// The faults of brokers that replicate, and of their controllers; each must be found by the simulation of a
-    /// cluster within 700 seeds.
+    /// cluster within 700 seeds, or by a scenario of its own.
     OF_CLUSTERS:
         IsrUnconfirmed
         BelowMinIsr
