@@ -6,8 +6,8 @@
 use std::collections::BTreeSet;
 
 use crate::packs::{Packs, id_of};
+use crate::rereading::read_confirmed;
 use crate::tier_error::TierError;
-use crate::unchecked::read_confirmed;
 use ottla_image::tier::PackId;
 
 const FOLDER: &str = "foreign";

@@ -15,6 +15,7 @@ use crate::cache::{TierRead, Wake};
 use crate::index::{self, IndexContents, IndexHead, IndexPart, IndexPiece, IndexedPack, PieceKey};
 use crate::meters::{TierMeters, TierWork};
 use crate::packs::Packs;
+use crate::rereading::read_unless_damaged;
 use crate::tier_error::TierError;
 use ottla_base::env::Env;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
@@ -92,9 +93,12 @@ impl IndexReader {
 
     /// Only its packs.
     pub async fn packs_of(&self, place: Run) -> Result<BTreeMap<PackId, IndexedPack>, TierError> {
-        let head = IndexHead::decode(&place, &self.read(&place, &(0..place.head_length)).await?)?;
-        let stored = self.read(&place, &head.packs.0).await?;
-        self.env.blocking(move || index::decode_packs(&place, &head.packs, &stored)).await
+        let read = || async move {
+            let head = IndexHead::decode(&place, &self.read(&place, &(0..place.head_length)).await?)?;
+            let stored = self.read(&place, &head.packs.0).await?;
+            self.env.blocking(move || index::decode_packs(&place, &head.packs, &stored)).await
+        };
+        read_unless_damaged(read).await
     }
 
     /// `None` if no run of the span matches.

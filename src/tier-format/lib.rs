@@ -25,13 +25,13 @@ mod meters;
 mod owner;
 mod pack;
 mod packs;
+mod rereading;
 mod restore_point;
 mod run;
 #[cfg(test)]
 mod tests;
 mod tier;
 mod tier_error;
-mod unchecked;
 
 pub use cache::{TierBatches, TierRead, TierReading, Wake};
 pub use index::{IndexContents, IndexedLog, IndexedPack};
@@ -40,6 +40,7 @@ pub use keys::TierKeys;
 pub use meters::{RootKeyUse, TierCounts, TierFailure, TierMeters, TierWork};
 pub use pack::{PACK_BYTES, PackWriter};
 pub use packs::Packs;
+pub use rereading::read_unless_damaged;
 pub use restore_point::{RestorePoint, RestorePointHead, RestorePointName};
 pub use run::{AbortedRange, BLOCK_BYTES, RunBlock, RunHead, RunLimits, RunPlan, RunWriter, WrittenRun};
 pub use tier::Tier;

@@ -7,6 +7,7 @@ use bytes::Bytes;
 
 use crate::keys::TierKeys;
 use crate::pack::{self, PackWriter, TRAILER_BYTES};
+use crate::rereading::read_unless_damaged;
 use crate::run::{RunHead, RunOpener};
 use crate::tier_error::TierError;
 use ottla_base::env::Env;
@@ -89,16 +90,24 @@ impl Packs {
         let length = pack::table_length(&self.get(pack, start..start + 4).await?)?;
         let mut table = self.get(pack, start..start + length + TRAILER_BYTES as u64).await?;
         let (_, checksum) = pack::read_trailer(&table.split_off(table.len() - TRAILER_BYTES))?;
-        pack::read_table(&table, checksum, start)
+        let runs = pack::read_table(&table, checksum, start)?;
+        // The table and its checksum came in one response, so both could be those of another pack.
+        match runs.iter().all(|(_, run)| run.pack == pack) {
+            true => Ok(runs),
+            false => Err(TierError::Unreadable(format!("{} has another object's table of contents", name_of(pack)))),
+        }
     }
 
     /// All runs in a pack of `bytes`, by its own table.
     pub async fn table(&self, pack: PackId, bytes: u64) -> Result<Vec<(TopicIdPartition, Run)>, TierError> {
         let short = || TierError::Unreadable(format!("{} is too short", name_of(pack)));
         let end = bytes.checked_sub(TRAILER_BYTES as u64).ok_or_else(short)?;
-        let (length, checksum) = pack::read_trailer(&self.get(pack, end..bytes).await?)?;
-        let start = end.checked_sub(length).ok_or_else(short)?;
-        pack::read_table(&self.get(pack, start..end).await?, checksum, start)
+        let read = || async {
+            let (length, checksum) = pack::read_trailer(&self.get(pack, end..bytes).await?)?;
+            let start = end.checked_sub(length).ok_or_else(short)?;
+            pack::read_table(&self.get(pack, start..end).await?, checksum, start)
+        };
+        read_unless_damaged(read).await
     }
 
     pub async fn head(&self, id: TopicIdPartition, run: &Run) -> Result<RunHead, TierError> {

@@ -8,8 +8,8 @@ use std::fmt;
 use bytes::Bytes;
 
 use crate::packs::Packs;
+use crate::rereading::read_confirmed;
 use crate::tier_error::TierError;
-use crate::unchecked::read_confirmed;
 use ottla_base::formats;
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_encryption::DataKey;
@@ -131,10 +131,10 @@ impl Packs {
         self.bucket().put(&name, vec![bytes]).await.map_err(|error| TierError::of(&name, error))
     }
 
-    /// The bytes of a restore point, unchecked.
+    /// The bytes of a restore point as they are stored. Their checksum is not verified, and does not cover the name.
     pub async fn get_restore_point(&self, name: RestorePointName) -> Result<Bytes, TierError> {
         let name = name.to_string();
-        self.bucket().get(&name).await.map_err(|error| TierError::of(&name, error))
+        read_confirmed(&name, || self.bucket().get(&name)).await
     }
 
     pub async fn delete_restore_point(&self, name: RestorePointName) -> Result<(), TierError> {

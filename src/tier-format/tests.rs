@@ -129,6 +129,16 @@ async fn the_first_claim_of_a_generation_stands() {
 }
 
 #[tokio::test]
+async fn the_table_of_another_pack_is_rejected() {
+    let packs = packs();
+    let run = upload(&packs, &[batch(0, 0, b"a")], None).await[0];
+    assert_eq!(packs.table_after(run.pack, run.length).await.unwrap(), [(ID, run)]);
+    let object = packs.bucket().get(NAME).await.unwrap();
+    packs.bucket().put(&NAME.replace('9', "8"), vec![object]).await.unwrap();
+    assert!(matches!(packs.table_after(KafkaUuid(8), run.length).await, Err(TierError::Unreadable(_))));
+}
+
+#[tokio::test]
 async fn a_restore_point_needs_its_root_key_and_all_its_bytes() {
     let packs = packs();
     let point = RestorePoint { written_ms: 5, image: ClusterImage { producer_ids: 77, ..ClusterImage::default() } };

@@ -13,7 +13,7 @@ use ottla_base::ids::{LeaderEpoch, Offset, TopicId, TopicIdPartition};
 use ottla_metadata::tier::{PackId, Run, topic_bit};
 use ottla_metadata::{ClusterImage, Job, deleted_names, earlier_ids};
 use ottla_records::{Erasure, Erasures};
-use ottla_tier_format::TierError;
+use ottla_tier_format::{TierError, read_unless_damaged};
 
 /// Runs are read together if no more than this lies between them, up to the second size.
 const GAP_BYTES_MAX: u32 = 256 << 10;
@@ -78,8 +78,8 @@ impl PackSearch {
         pack: PackId,
         (job, bytes): (u32, u32),
     ) -> Result<bool, TierError> {
-        let searched = async { self.search(parts, parts.packs().table_after(pack, bytes).await?, job).await };
-        match searched.await {
+        let search = || async { self.search(parts, parts.packs().table_after(pack, bytes).await?, job).await };
+        match read_unless_damaged(search).await {
             Err(TierError::Missing(_) | TierError::Unreadable(_)) => Ok(true),
             outcome => outcome,
         }
