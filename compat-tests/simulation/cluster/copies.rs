@@ -1,9 +1,9 @@
 //! Checks a mirror on the state of both clusters. It knows nothing of the mirror's tasks.
 //!
 //! Invariants checked: a copy has the source's batches at their offsets and no others, under a leader epoch above
-//! theirs. It skips or drops records only when the operator has accepted that, and fails only if the source has lost
-//! some. All topics stop together. A drained stop has all that was committed at the source when it was ordered, and no
-//! open transaction.
+//! theirs. After its initial copy, it skips or drops records only when the operator has accepted that. It fails only if
+//! the source has lost some. All topics stop together. A drained stop has all that was committed at the source when it
+//! was ordered, and no open transaction.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,13 +25,22 @@ pub struct CopyChecker {
     /// Where each leader epoch of the source begins.
     epoch_starts: BTreeMap<(TopicIdPartition, i32), i64>,
     /// The leaders of the copy after the last step, by node.
-    leaders: BTreeMap<(usize, TopicIdPartition), LogOffsets>,
+    leaders: BTreeMap<(usize, TopicIdPartition), CopyLeader>,
+    /// The largest high watermark of each partition of the source.
+    source_ends: BTreeMap<TopicIdPartition, i64>,
     /// The ends of logs at which the operator has accepted a loss.
     accepted: BTreeSet<(TopicIdPartition, i64)>,
     /// The metadata of the copy is checked up to here.
     metadata_offset: i64,
     /// What was committed at the source when the stop was first ordered.
     ends_at_order: BTreeMap<TopicPartition, i64>,
+}
+
+#[derive(Clone, Copy)]
+struct CopyLeader {
+    offsets: LogOffsets,
+    /// It began with an empty log, and has not yet copied all that the source has committed.
+    is_initial: bool,
 }
 
 /// The partitions of which the source loses nothing.
@@ -57,6 +66,8 @@ impl CopyChecker {
             self.epoch_starts
                 .entry((partition.id(), epoch))
                 .or_insert_with(|| of_epoch.min().unwrap_or(offsets.log_end));
+            let end = self.source_ends.entry(partition.id()).or_default();
+            *end = offsets.high_watermark.max(*end);
         }
         let before = std::mem::take(&mut self.leaders);
         for (node, partition, epoch, now) in leaders(&migration.copy) {
@@ -66,7 +77,9 @@ impl CopyChecker {
             let key = (node, partition.id());
             let verdict = before.get(&key).map_or(Ok(()), |was| self.check_leader(&partition, epoch, *was, now));
             verdict.map_err(|message| format!("the copy of {}-{}: {message}", partition.topic(), partition.index()))?;
-            self.leaders.insert(key, now);
+            let is_behind = now.log_start == now.log_end || Some(&now.log_end) < self.source_ends.get(&key.1);
+            let is_initial = now.log_end == 0 || (is_behind && before.get(&key).is_some_and(|was| was.is_initial));
+            self.leaders.insert(key, CopyLeader { offsets: now, is_initial });
         }
         Ok(())
     }
@@ -102,9 +115,11 @@ impl CopyChecker {
     }
 
     /// Checks one step of a leader that copies in `epoch`.
-    fn check_leader(&self, partition: &Partition, epoch: i32, was: LogOffsets, now: LogOffsets) -> Verdict {
+    fn check_leader(&self, partition: &Partition, epoch: i32, was: CopyLeader, now: LogOffsets) -> Verdict {
+        let CopyLeader { offsets: was, is_initial } = was;
         let may_lose = was.log_start == was.log_end || self.accepted.contains(&(partition.id(), was.log_end));
-        ensure(may_lose || (now.log_start..=now.log_end).contains(&was.log_end), || {
+        let skips_initially = is_initial && now.log_start > was.log_end;
+        ensure(may_lose || skips_initially || (now.log_start..=now.log_end).contains(&was.log_end), || {
             format!("it has skipped or dropped records unasked: {was:?} became {now:?}")
         })?;
         for offset in was.log_end.max(now.log_start + 1)..now.log_end {
