@@ -82,6 +82,11 @@ impl RestorePoints {
     pub async fn write(&mut self, parts: &TierParts, generation: i64, replaces_all: bool) -> Result<(), TierError> {
         self.newest = None;
         let (written_ms, image) = announce(parts).await?;
+        if image.tier.owner.generation != generation {
+            // Its name would place this point before older ones, whose packs could then be deleted.
+            let why = "cannot write a restore point: another broker has taken over tier maintenance";
+            return Err(TierError::Unavailable(why.into()));
+        }
         let (packs, name) = (parts.packs().clone(), RestorePointName { generation, offset: image.index.next_offset });
         let point = RestorePoint { written_ms, image: storable(parts, &image)? };
         let bytes = parts.env.blocking(move || packs.encode_restore_point(&point)).await;

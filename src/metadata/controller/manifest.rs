@@ -82,6 +82,9 @@ impl ControllerRequest for ManifestChange {
     fn decide(self, round: &mut Round) -> Self::Answer {
         let image = round.image();
         let records = match self {
+            ManifestChange::Notes(notes) if notes.iter().any(|note| is_outdated(image, *note)) => {
+                return Err(refused("cannot record a restore point: another broker has recorded a later one"));
+            }
             ManifestChange::Notes(notes) => notes.into_iter().map(|(note, it)| note.record(Some(it)).into()).collect(),
             ManifestChange::Tally(counts) => tally(image, counts),
             ManifestChange::Searched(packs) => {
@@ -104,6 +107,12 @@ impl ControllerRequest for ManifestChange {
         round.accept_any(records);
         Ok(())
     }
+}
+
+/// True for the delayed request of a former keeper. If the time went back, the cluster would take its own newest
+/// restore point for that of a later copy, and give up the bucket.
+fn is_outdated(image: &ClusterImage, (note, value): (TierNote, i64)) -> bool {
+    note == TierNote::PointMs && note.get(image).is_some_and(|last_ms| value < last_ms)
 }
 
 fn tally(image: &ClusterImage, counts: Vec<(u32, u64, u64)>) -> Vec<ClusterRecord> {

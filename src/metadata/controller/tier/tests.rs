@@ -1,9 +1,11 @@
 //! The controller takes runs only from the leader, at the end, and in a pack that is still begun.
 
 use super::*;
+use crate::controller::manifest::ManifestChange;
 use crate::controller::rules::Rules;
 use ottla_base::ids::KafkaUuid;
 use ottla_image::PartitionRegistration;
+use ottla_image::tier_notes::TierNote::PointMs;
 
 const PARTITION: TopicIdPartition = TopicIdPartition { topic: KafkaUuid(7), partition: 0 };
 const ID: RemoteId = (RemoteKind::Tiered, PARTITION);
@@ -41,6 +43,15 @@ fn begin(round: &mut Round, pack: u128) {
 fn uploads(round: &mut Round, run: Run, epoch: LeaderEpoch) -> bool {
     begin(round, run.pack.0);
     ask(round, commit(run, epoch)) == Ok(vec![true])
+}
+
+#[test]
+fn the_time_of_the_newest_restore_point_never_goes_back() {
+    let round = &mut round();
+    for (time_ms, is_accepted) in [(20, true), (10, false), (20, true), (30, true), (29, false)] {
+        assert_eq!(ManifestChange::Notes(vec![(PointMs, time_ms)]).decide(round).is_ok(), is_accepted, "{time_ms}");
+    }
+    assert_eq!(PointMs.get(round.image()), Some(30));
 }
 
 #[test]
