@@ -112,7 +112,7 @@ impl BucketListing {
             )));
         }
         if !missing.is_empty() || !unknown.is_empty() {
-            let after = parts.metadata.image();
+            let after = parts.synced_image().await?;
             let live = live_packs(parts, &after).await?;
             missing.retain(|id| live.binary_search(id).is_ok());
             unknown.retain(|(id, ..)| after.tier.pack(*id).is_none() && live.binary_search(&short(*id)).is_err());

@@ -18,7 +18,7 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
     }
     let (stored, mut failure) = (keys.list().await?, None);
     for (id, _) in before.tier.keys().filter(|(id, _)| stored.binary_search(id).is_err()) {
-        if !is_needed(&parts.metadata.image(), id) {
+        if !is_still_needed(parts, id).await? {
             continue;
         }
         if !keys.put_again(id).await? {
@@ -27,7 +27,7 @@ pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, T
                  has not cached, so records encrypted with that key cannot be read. Restore the object and check the \
                  bucket's lifecycle rules"
             )));
-        } else if is_needed(&parts.metadata.image(), id) {
+        } else if is_still_needed(parts, id).await? {
             tracing::warn!(
                 key = format!("{id:016x}"),
                 "an encryption key object was missing from the bucket and has been uploaded again from this broker's \
@@ -54,8 +54,7 @@ pub async fn audit_keys(parts: &TierParts, is_requested: bool) -> Result<(), Tie
             Err(TierError::Missing(_)) => continue,
             outcome => outcome?,
         };
-        if opened.is_ok() && current.is_some() && root != current && is_needed(&parts.metadata.image(), id) {
-            packs.keys().put_again(id).await?;
+        if opened.is_ok() && current.is_some() && root != current && rewrap_key(parts, id).await? {
             root = current;
         }
         failure = opened.err().filter(|_| packs.keys().root().is_some()).or(failure);
@@ -83,9 +82,24 @@ pub async fn audit_keys(parts: &TierParts, is_requested: bool) -> Result<(), Tie
     failure.map_or(Ok(()), Err)
 }
 
-/// False for a key that the keeper may be about to destroy.
-fn is_needed(image: &ClusterImage, id: u64) -> bool {
-    image.tier.key(id).is_some_and(|key| {
-        image.topics.by_id(key.topic).is_some() && key.generation >= image.orders.retired_below(key.topic)
-    })
+/// Writes a cached key with the current root key. False if the key is no longer needed.
+async fn rewrap_key(parts: &TierParts, id: u64) -> Result<bool, TierError> {
+    if !is_still_needed(parts, id).await? {
+        return Ok(false);
+    }
+    parts.packs().keys().put_again(id).await?;
+    if parts.synced_image().await?.tier.key(id).is_none() {
+        parts.packs().keys().delete(id).await?;
+    }
+    Ok(true)
+}
+
+/// False for a key that the keeper may be about to destroy. This broker's image alone could predate the destruction.
+async fn is_still_needed(parts: &TierParts, id: u64) -> Result<bool, TierError> {
+    let is_needed = |image: &ClusterImage| {
+        image.tier.key(id).is_some_and(|key| {
+            image.topics.by_id(key.topic).is_some() && key.generation >= image.orders.retired_below(key.topic)
+        })
+    };
+    Ok(is_needed(&parts.metadata.image()) && is_needed(&*parts.synced_image().await?))
 }

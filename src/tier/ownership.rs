@@ -251,7 +251,7 @@ async fn is_past_state(parts: &TierParts, syncs: bool) -> Result<bool, TierError
         name.generation == image.tier.owner.generation && (name.offset > image.index.next_offset || is_unannounced)
     };
     if syncs && is_later() {
-        parts.change(TierChange::Abandon(Vec::new())).await?;
+        parts.synced_image().await?;
     }
     Ok(is_later())
 }

@@ -142,6 +142,13 @@ impl TierParts {
         self.metadata.change_tier(change).await.map_err(refused)
     }
 
+    /// The image with every change that the controller has made so far. Fails on a broker that cannot reach the
+    /// controller, whose own image may be arbitrarily old.
+    pub(crate) async fn synced_image(&self) -> Result<Arc<ClusterImage>, TierError> {
+        self.change(TierChange::Abandon(Vec::new())).await?;
+        Ok(self.metadata.image())
+    }
+
     pub(crate) async fn change_manifest(&self, change: ManifestChange) -> Result<(), TierError> {
         change_manifest(&self.metadata, change).await.map_err(refused)
     }

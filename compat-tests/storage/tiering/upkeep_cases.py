@@ -212,6 +212,27 @@ def test_lost_key_object(work: Path) -> None:
         assert bed.offset("t", EARLIEST) == 0
 
 
+def test_isolated_broker_does_not_restore_keys(work: Path) -> None:
+    """Without the controller, a broker cannot tell a lost key from one that the cluster has destroyed meanwhile."""
+    with tiered(work, "folder", size=3, settings=root_key(work)) as bed:
+        isolated, *others = bed.nodes
+        assert bed.store.folder
+        bed.fill("t")
+        await_restore_point(bed)
+        keys, logged = set(bed.store.objects("keys")), len(isolated.log.read_text())
+        for node in others:
+            node.kill()
+        until("the loss of the controller", lambda: bed.has("no_controller"))
+        for name in keys:
+            (bed.store.folder / name).unlink()
+        until("a search for lost keys",
+              lambda: "work=Rewrite" in isolated.log.read_text()[logged:] or bed.store.objects("keys"))
+        assert not bed.store.objects("keys")
+        bed.cluster.start_missing()
+        until("the keys are back", lambda: keys <= set(bed.store.objects("keys")))
+        bed.check("t")
+
+
 def test_restore_points_hold_no_password(work: Path) -> None:
     """Without a root key they are not encrypted. Other users cannot read the files of a folder."""
     with tiered(work, "folder") as bed:
