@@ -16,6 +16,7 @@ use ottla_base::sabotage;
 use ottla_base::version::LEVEL_TIER_INDEXES;
 use ottla_image::ClusterImage;
 use ottla_image::jobs::{JobKind, JobState};
+use ottla_image::partitions::PartitionChange;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::{ResourceKind, SettingMap};
 use ottla_image::tier::{
@@ -153,11 +154,17 @@ impl ControllerRequest for ChangeTier {
     }
 }
 
-/// The records that delete the tier of a topic whose settings become `next`, if these switch tiering off.
+/// The records that delete the tier of a topic whose settings become `next`, if these switch tiering off. New leader
+/// epochs fence the uploads in flight: if tiering is switched on again, one could start the log at a deleted offset.
 pub(super) fn on_topic_settings(image: &ClusterImage, topic: &str, next: &SettingMap) -> Vec<MetadataRecord> {
     let Some(topic) = image.topics.by_name(topic).filter(|_| !is_on(next, TIERED)) else { return Vec::new() };
     let logs = image.tier.of_topic(RemoteKind::Tiered, topic.id);
-    logs.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id })).collect()
+    let was_tiered = is_on(&image.settings.of(ResourceKind::Topic, &topic.name), TIERED);
+    let new_epochs = (0..).zip(&topic.partitions).filter(|_| was_tiered).map(|(index, partition)| {
+        let change = PartitionChange { leader: Some(partition.leader), ..PartitionChange::default() };
+        MetadataRecord::PartitionChange { topic: topic.id, index, change }
+    });
+    logs.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id })).chain(new_epochs).collect()
 }
 
 fn is_on(settings: &SettingMap, key: &str) -> bool {

@@ -46,6 +46,16 @@ fn uploads(round: &mut Round, run: Run, epoch: LeaderEpoch) -> bool {
 }
 
 #[test]
+fn an_upload_from_before_tiering_was_disabled_is_rejected() {
+    let round = &mut round();
+    begin(round, 1);
+    // The setting itself stays on, as if tiering had been enabled again.
+    round.accept(on_topic_settings(round.image(), "t", &SettingMap::new()));
+    assert_eq!(ask(round, commit(run(1, 0, 10), EPOCH)), Ok(vec![false]));
+    assert!(uploads(round, run(2, 0, 10), EPOCH + 1));
+}
+
+#[test]
 fn the_time_of_the_newest_restore_point_never_goes_back() {
     let round = &mut round();
     for (time_ms, is_accepted) in [(20, true), (10, false), (20, true), (30, true), (29, false)] {
