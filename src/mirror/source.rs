@@ -2,13 +2,14 @@
 
 use std::collections::BTreeMap;
 
+use futures_util::future::join_all;
 use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
 
 use crate::link::{MirrorLink, MirrorParts};
 use ottla_admin::mirrors::MembershipInquiry;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, PartitionIndex, TopicId};
-use ottla_client::{Address, BrokerAddress, Destination, KafkaClient};
+use ottla_client::{Address, BrokerAddress, Destination, KafkaClient, PartitionName};
 use ottla_metadata::MirroredTopic;
 
 /// One answer to Metadata.
@@ -54,6 +55,23 @@ impl SourceView {
         view.check_other_cluster(&link.parts, source).await.map(|()| view)
     }
 
+    /// The views of all brokers that `broker` lists, or why they are unavailable.
+    pub async fn of_every_broker(
+        link: &MirrorLink,
+        broker: &KafkaClient,
+        topics: &[&str],
+    ) -> Vec<Result<SourceView, String>> {
+        let listed = match SourceView::of(link, broker, Some(topics)).await {
+            Ok(view) => view.brokers,
+            Err(why) => return vec![Err(why)],
+        };
+        let ask = async |(id, address)| {
+            let view = SourceView::of(link, &link.settings.client_of(address), Some(topics)).await;
+            view.map_err(|why| format!("source broker {id} is unavailable: {why}"))
+        };
+        join_all(listed.into_iter().map(ask)).await
+    }
+
     /// Fails if the view is of this cluster. Its ID does not tell: an image or a chart gives many clusters the same.
     pub async fn check_other_cluster(&self, parts: &MirrorParts, source: &KafkaClient) -> Result<(), String> {
         if self.cluster_id != parts.metadata.image().cluster_id.to_string() {
@@ -80,6 +98,28 @@ impl SourceView {
     }
 }
 
+/// Succeeds if every broker has responded, and none knows a later leader epoch of the partition.
+pub fn confirm_epoch(
+    views: &[Result<SourceView, String>],
+    name: &PartitionName,
+    epoch: LeaderEpoch,
+) -> Result<(), String> {
+    let epoch_in = |view: &SourceView| {
+        let topic = view.topics.get(&*name.topic)?.as_ref().ok()?;
+        topic.partitions.get(usize::try_from(name.partition).ok()?).map(|(_, epoch)| *epoch)
+    };
+    if let Some(newer) = views.iter().flatten().filter_map(epoch_in).max().filter(|newest| *newest > epoch) {
+        return Err(format!("the source's leader in epoch {epoch} was replaced in epoch {newer}"));
+    }
+    let missing = views.iter().find_map(|view| view.as_ref().err().map(String::as_str));
+    match missing.or(views.is_empty().then_some("it lists no brokers")) {
+        Some(why) => Err(format!(
+            "the source's leader in epoch {epoch} lacks records that were copied, and may have been replaced: {why}"
+        )),
+        None => Ok(()),
+    }
+}
+
 fn viewed(topic: &MetadataResponseTopic) -> Result<ViewedTopic, ErrorCode> {
     match ErrorCode::from_code(topic.error_code) {
         ErrorCode::None | ErrorCode::ReplicaNotAvailable if !topic.partitions.is_empty() => {}
@@ -93,4 +133,27 @@ fn viewed(topic: &MetadataResponseTopic) -> Result<ViewedTopic, ErrorCode> {
     }
     let factor = topic.partitions.iter().map(|told| told.replica_nodes.len()).min().unwrap_or(1);
     Ok(ViewedTopic { id: KafkaUuid::from(topic.topic_id), is_internal: topic.is_internal, factor, partitions })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// Confirms epoch 1, given the epoch that each broker reports. `None` is an unavailable broker.
+    fn check(epochs: &[Option<LeaderEpoch>]) -> Result<(), String> {
+        let view = |epoch| {
+            let topic = ViewedTopic { id: TopicId(0), is_internal: false, factor: 3, partitions: vec![(1, epoch)] };
+            SourceView { topics: BTreeMap::from([("orders".into(), Ok(topic))]), ..SourceView::default() }
+        };
+        let views: Vec<_> = epochs.iter().map(|epoch| epoch.map(view).ok_or("timed out".into())).collect();
+        confirm_epoch(&views, &PartitionName::new("orders", 0), 1)
+    }
+
+    #[test]
+    fn a_leader_epoch_needs_the_confirmation_of_every_broker() {
+        assert_eq!(check(&[Some(1), Some(1), Some(0)]), Ok(()));
+        assert!(check(&[Some(1), None, Some(4)]).unwrap_err().ends_with("was replaced in epoch 4"));
+        assert!(check(&[Some(1), None, Some(1)]).unwrap_err().ends_with("timed out"));
+        assert!(check(&[]).is_err());
+    }
 }

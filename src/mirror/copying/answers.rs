@@ -3,7 +3,7 @@
 //! Invariant: a copy never skips or drops a record in silence. Where the source no longer has what it needs, or has
 //! lost what it gave, the partition fails and names the offsets. It goes on only when the operator has accepted that.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
@@ -13,6 +13,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::item::{CopyItem, CopyShared};
 use crate::identity::check_last_batches;
+use crate::source::{SourceView, confirm_epoch};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use ottla_base::sabotage;
@@ -118,6 +119,7 @@ impl<'a> AnswerRound<'a> {
 
     pub async fn finish(mut self) {
         self.look_up_ranges().await;
+        self.ignore_deposed_leader().await;
         let (overtaken, diverged) = (std::mem::take(&mut self.overtaken), std::mem::take(&mut self.diverged));
         let starts: Vec<_> = overtaken.into_iter().filter(|(asked, start)| self.may_skip(asked, *start)).collect();
         let cuts: Vec<_> = diverged.into_iter().filter(|(asked, parting)| self.may_truncate(asked, *parting)).collect();
@@ -232,6 +234,25 @@ impl<'a> AnswerRound<'a> {
                 }
                 (Some(Err(why)), _) | (_, Some(Err(why))) => self.shared.retry(item, why.into()),
                 _ => self.shared.retry(item, "the source returned OFFSET_OUT_OF_RANGE".into()),
+            }
+        }
+    }
+
+    /// A leader that is isolated from its controller can be unaware of its successor, whose records it lacks. Its epoch
+    /// is then older than the last copied batch. So is that of a source that was restored from older disks, which has
+    /// lost records. Only the other brokers of the source can tell the two cases apart.
+    async fn ignore_deposed_leader(&mut self) {
+        let is_behind = |asked: &AskedPartition<'_>| (0..asked.at.last_epoch).contains(&asked.item.source_epoch);
+        let doubted: Vec<_> = self.diverged.extract_if(.., |(asked, _)| is_behind(asked)).collect();
+        if doubted.is_empty() {
+            return;
+        }
+        let topics: BTreeSet<&str> = doubted.iter().map(|(asked, _)| &**asked.item.topic()).collect();
+        let views = SourceView::of_every_broker(&self.shared.link, self.client, &Vec::from_iter(topics)).await;
+        for (asked, parting) in doubted {
+            match confirm_epoch(&views, &asked.item.name(), asked.item.source_epoch) {
+                Ok(()) => self.diverged.push((asked, parting)),
+                Err(why) => self.shared.retry(asked.item, why),
             }
         }
     }
