@@ -73,6 +73,7 @@ pub mod code {
     pub const OUT_OF_ORDER: i16 = 45;
     pub const INVALID_PRODUCER_EPOCH: i16 = 47;
     pub const INVALID_TXN_STATE: i16 = 48;
+    pub const INVALID_PRODUCER_ID_MAPPING: i16 = 49;
     pub const CONCURRENT_TRANSACTIONS: i16 = 51;
     pub const FETCH_SESSION_NOT_FOUND: i16 = 70;
     pub const FETCH_SESSION_EPOCH: i16 = 71;

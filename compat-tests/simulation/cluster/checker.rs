@@ -136,11 +136,11 @@ impl ClusterChecker {
         topic.and_then(|topic| topic.partition(tp.1)).map_or(-1, |partition| partition.leader_epoch)
     }
 
-    /// The epoch in which `node` coordinates `group`, if it does by the newest metadata.
-    pub fn coordinator_epoch(&self, node: usize, group: &str) -> Option<i32> {
-        let topic = self.newest.topics.by_name("__consumer_offsets")?;
+    /// The epoch in which `node` leads the partition of `topic` that stores `key`, if it does by the newest metadata.
+    pub fn coordinator_epoch(&self, node: usize, topic: &str, key: &str) -> Option<i32> {
+        let topic = self.newest.topics.by_name(topic)?;
         // `String.hashCode`, made positive.
-        let hash = group.bytes().fold(0_i32, |hash, byte| hash.wrapping_mul(31).wrapping_add(i32::from(byte)));
+        let hash = key.bytes().fold(0_i32, |hash, byte| hash.wrapping_mul(31).wrapping_add(i32::from(byte)));
         let partition = topic.partition((hash & i32::MAX) % i32::try_from(topic.partitions.len()).ok()?)?;
         partition.leader.filter(|leader| node_of(*leader) == node).map(|_| partition.leader_epoch)
     }

@@ -89,7 +89,16 @@ impl Cluster {
     /// answer what was true before: its answer counts only if the epoch did not change meanwhile. What a single broker
     /// answers always counts.
     pub fn coordinator_epoch(&self, node: usize, group: &str) -> Option<i32> {
-        if self.is_single() { Some(0) } else { self.checker.borrow().coordinator_epoch(node, group) }
+        self.epoch_of_key(node, "__consumer_offsets", group)
+    }
+
+    /// The same for a transactional id.
+    pub fn transaction_coordinator_epoch(&self, node: usize, id: &str) -> Option<i32> {
+        self.epoch_of_key(node, "__transaction_state", id)
+    }
+
+    fn epoch_of_key(&self, node: usize, topic: &str, key: &str) -> Option<i32> {
+        if self.is_single() { Some(0) } else { self.checker.borrow().coordinator_epoch(node, topic, key) }
     }
 
     /// The replica that a node has of a partition now; dangling if it has none.

@@ -158,6 +158,10 @@ impl Transactor {
         self.client.run.checkers().transactions.newest(self.id)
     }
 
+    fn coordinator_epoch(&self) -> Option<i32> {
+        self.client.cluster.transaction_coordinator_epoch(self.coordinator, self.id)
+    }
+
     async fn write(&mut self, name: TransactionName, partition: i32) -> Fate {
         if self.keeps_epoch && self.add_partition(partition).await == Fate::Refused {
             return Fate::Refused;
@@ -224,7 +228,14 @@ impl Transactor {
         let deadline_ms = self.client.run.now_ms() + PATIENCE_MS;
         while self.client.run.now_ms() < deadline_ms {
             let newest = self.newest();
+            let epoch = self.coordinator_epoch();
             let answer = self.client.ask(self.coordinator, version, request.clone()).await;
+            let is_deposed = epoch.is_none() || epoch != self.coordinator_epoch();
+            if is_deposed && answer.as_ref().map(code) == Some(code::INVALID_PRODUCER_ID_MAPPING) {
+                // As in Kafka, a coordinator that is unaware of its successor does not know the successor's producers.
+                note!(self.client, "{what}: a deposed coordinator does not know the producer");
+                return None;
+            }
             let again = [&COORDINATOR_ERRORS[..], &[code::UNKNOWN_TOPIC]].concat();
             match self.judge_answer(what, answer.as_ref().map(code), newest, &again) {
                 Some(Fate::Done) => return answer,
