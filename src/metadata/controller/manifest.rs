@@ -9,13 +9,13 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
+use crate::controller::leader_epochs::next_epoch;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::tier::{claim, refused};
 use ottla_base::error::ApiError;
 use ottla_base::ids::TopicIdPartition;
 use ottla_image::fields::FieldReader;
 use ottla_image::jobs::JobChange;
-use ottla_image::partitions::PartitionChange;
 use ottla_image::record::RECORD_BYTES_MIN;
 use ottla_image::tier::{
     FirstRun, IndexRecord, IndexSummary, IndexedSpan, Pack, PackId, PackState, RemoteKind, TierOwner, TierRecord,
@@ -145,12 +145,11 @@ fn new_epochs(image: &ClusterImage) -> Vec<MetadataRecord> {
     let tiered: Vec<_> = image.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered).collect();
     let steps_max = (EPOCH_STEPS_MAX / tiered.len().max(1)).max(1);
     let steps = tiered.into_iter().filter_map(|((_, id), log)| {
-        let (topic, index) = (id.topic, id.partition);
-        let partition = image.topics.by_id(topic)?.partition(index)?;
+        let topic = image.topics.by_id(id.topic)?;
+        let partition = topic.partition(id.partition)?;
         let last = log.epoch_of(log.end - 1).or_else(|| indexes_of(&image.tier).span(id)?.epoch_of(log.end - 1));
         let behind = usize::try_from(last.unwrap_or(0).saturating_sub(partition.leader_epoch)).unwrap_or(0);
-        let change = PartitionChange { leader: Some(partition.leader), ..PartitionChange::default() };
-        Some(std::iter::repeat_n(MetadataRecord::PartitionChange { topic, index, change }, steps_max.min(behind + 1)))
+        Some(std::iter::repeat_n(next_epoch(topic, id.partition), steps_max.min(behind + 1)))
     });
     steps.flatten().collect()
 }

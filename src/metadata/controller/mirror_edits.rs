@@ -7,7 +7,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::controller::job_archive::repeated_job;
 use crate::controller::jobs::{ChangeJobs, JobRequest, NewJob};
-use crate::controller::mirrors::{avoid_producer, invalid, next_epoch};
+use crate::controller::leader_epochs::{next_epoch, next_epochs};
+use crate::controller::mirrors::{avoid_producer, invalid};
 use crate::controller::round::{ControllerRequest, Round};
 use crate::mirror_notes::{Failback, MirrorDefinition, MirroredTopic};
 use ottla_admin::mirrors::FailbackPhase;
@@ -16,7 +17,6 @@ use ottla_base::error::ApiError;
 use ottla_base::ids::{KafkaUuid, PartitionIndex, WallMillis};
 use ottla_image::ClusterImage;
 use ottla_image::record::MetadataRecord;
-use ottla_image::topics::Topic;
 use ottla_security::Secret;
 use ottla_security::scram::{ITERATIONS_MAX, ITERATIONS_MIN, ScramCredential, ScramMechanism};
 
@@ -135,12 +135,7 @@ fn closing(image: &ClusterImage, mirror: &str, taken: &TakenTopic) -> Result<Vec
     let cuts = (0..).zip(&taken.stops).map(|(index, (offset, _))| (index, (*offset).max(0))).collect();
     let failback = Failback { id, epoch, phase: FailbackPhase::Erasing, cuts };
     let notes = [MirroredTopic::record(name, Some(&note)), Failback::record(name, Some(&failback))];
-    Ok(notes.into_iter().chain(new_epochs(topic)).collect())
-}
-
-/// A new epoch ends the uploads to the tier that are under way.
-fn new_epochs(topic: &Topic) -> impl Iterator<Item = MetadataRecord> {
-    (0..).zip(&topic.partitions).map(|(index, _)| next_epoch(topic, index))
+    Ok(notes.into_iter().chain(next_epochs(topic)).collect())
 }
 
 fn user_records(stored: Vec<UserCredential>, deleted: Vec<(String, i8)>) -> Result<Vec<MetadataRecord>, ApiError> {

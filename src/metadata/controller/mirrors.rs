@@ -14,6 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::controller::balancing::requests::draining;
 use crate::controller::jobs::{ChangeJobs, JobRequest, NewJob};
+use crate::controller::leader_epochs::{next_epoch, next_epochs};
 use crate::controller::partitions::new_partition;
 use crate::controller::placement::place_in;
 use crate::controller::policy_checks;
@@ -29,7 +30,6 @@ use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{KafkaUuid, LeaderEpoch, Offset, PartitionIndex, ProducerId, TopicId, WallMillis};
 use ottla_base::sabotage;
 use ottla_image::ClusterImage;
-use ottla_image::partitions::PartitionChange;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
 use ottla_image::topics::Topic;
@@ -387,7 +387,7 @@ impl MirrorRound<'_> {
                 (note.state, note.stops) = (MirrorState::Stopped, stops);
                 (note.failures, note.accepted) = (BTreeMap::new(), BTreeMap::new());
             });
-            self.round.accept((0..).zip(&topic.partitions).map(|(index, _)| next_epoch(topic, index)).collect());
+            self.round.accept(next_epochs(topic).collect());
         }
         if self.definition.state == MirrorState::Stopping && self.definition.is_forced == is_forced {
             self.redefine(|it| (it.started, it.state, it.is_forced) = (Vec::new(), MirrorState::Mirroring, false));
@@ -450,11 +450,6 @@ fn ahead_of(source: &SourceTopic, mut record: MetadataRecord) -> MetadataRecord 
         registration.leader_epoch = of_source + MIRROR_EPOCH_LEAD;
     }
     record
-}
-
-pub(super) fn next_epoch(topic: &Topic, index: PartitionIndex) -> MetadataRecord {
-    let leader = topic.partition(index).map(|partition| partition.leader);
-    MetadataRecord::PartitionChange { topic: topic.id, index, change: PartitionChange { leader, ..Default::default() } }
 }
 
 pub(super) fn invalid(why: impl Into<String>) -> ApiError {

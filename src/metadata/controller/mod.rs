@@ -15,6 +15,7 @@ pub mod heartbeats;
 pub mod isr;
 pub mod job_archive;
 pub mod jobs;
+mod leader_epochs;
 pub mod manifest;
 pub(crate) mod mirror_edits;
 pub mod mirrored;

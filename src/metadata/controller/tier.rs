@@ -6,6 +6,7 @@
 
 use serde::{Deserialize, Serialize};
 
+use crate::controller::leader_epochs::next_epochs;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::gate::capabilities::flag;
 use crate::gate::features::TIERED;
@@ -16,7 +17,6 @@ use ottla_base::sabotage;
 use ottla_base::version::LEVEL_TIER_INDEXES;
 use ottla_image::ClusterImage;
 use ottla_image::jobs::{JobKind, JobState};
-use ottla_image::partitions::PartitionChange;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::{ResourceKind, SettingMap};
 use ottla_image::tier::{
@@ -160,10 +160,7 @@ pub(super) fn on_topic_settings(image: &ClusterImage, topic: &str, next: &Settin
     let Some(topic) = image.topics.by_name(topic).filter(|_| !is_on(next, TIERED)) else { return Vec::new() };
     let logs = image.tier.of_topic(RemoteKind::Tiered, topic.id);
     let was_tiered = is_on(&image.settings.of(ResourceKind::Topic, &topic.name), TIERED);
-    let new_epochs = (0..).zip(&topic.partitions).filter(|_| was_tiered).map(|(index, partition)| {
-        let change = PartitionChange { leader: Some(partition.leader), ..PartitionChange::default() };
-        MetadataRecord::PartitionChange { topic: topic.id, index, change }
-    });
+    let new_epochs = next_epochs(topic).filter(|_| was_tiered);
     logs.map(|(id, _)| MetadataRecord::Tier(TierRecord::Remove { id })).chain(new_epochs).collect()
 }
 
