@@ -101,7 +101,9 @@ pub struct TopicSetting {
 impl KafkaClient {
     /// The brokers of the cluster and some topics; `None`: all topics. Each topic has an error code of its own.
     pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {
-        self.call(Destination::Any, METADATA_VERSIONS, &metadata_request(topics), Ok).await
+        let response = self.call(Destination::Any, METADATA_VERSIONS, &metadata_request(topics), Ok).await?;
+        self.routes.revise(&response);
+        Ok(response)
     }
 
     /// A topic with its partitions; `None` if it does not exist.

@@ -57,6 +57,11 @@ impl KafkaClient {
         KafkaClient { negotiator, routes, retries: RetryPolicy::DEFAULT, request_timeout: REQUEST_TIMEOUT }
     }
 
+    /// Requests metadata from `broker` from now on, until it fails.
+    pub fn prefer(&self, broker: BrokerAddress) {
+        self.routes.prefer(broker);
+    }
+
     /// The same client with another retry policy than [`RetryPolicy::DEFAULT`].
     pub fn with_retries(&self, retries: RetryPolicy) -> KafkaClient {
         KafkaClient { retries, ..self.clone() }

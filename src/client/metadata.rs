@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kafka_protocol::messages::metadata_request::MetadataRequestTopic;
-use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest};
+use kafka_protocol::messages::{FindCoordinatorRequest, MetadataRequest, MetadataResponse};
 use kafka_protocol::protocol::Request;
 use parking_lot::Mutex;
 
@@ -69,6 +69,23 @@ impl Routes for MetadataCache {
             Destination::Leader(topic, _) => drop(cached.leaders.remove(topic)),
             Destination::Coordinator(key_type, key) => drop(cached.coordinators.remove(&(key_type, key.to_owned()))),
         }
+    }
+
+    fn revise(&self, response: &MetadataResponse) {
+        let mut cached = self.cached.lock();
+        let listed: Vec<_> = response.brokers.iter().map(|broker| Some(BrokerId(broker.node_id.0))).collect();
+        cached.coordinators.retain(|_, coordinator| listed.contains(&coordinator.id));
+        for topic in &response.topics {
+            let Some(name) = topic.name.as_deref().map(|name| &**name) else { continue };
+            let Some(leaders) = cached.leaders.get(name) else { continue };
+            if topic.partitions.iter().any(|it| leaders.get(&it.partition_index) != Some(&BrokerId(it.leader_id.0))) {
+                cached.leaders.remove(name);
+            }
+        }
+    }
+
+    fn prefer(&self, broker: BrokerAddress) {
+        self.cached.lock().any = Some(broker);
     }
 }
 

@@ -11,6 +11,7 @@
 //! * `copying` fetches records for the partitions that this broker leads.
 //! * `syncing` copies everything else, such as topics, settings and group offsets, and performs the cutover. It runs on
 //!   the active broker with the lowest ID.
+//! * `survey` detects a source broker with outdated metadata.
 //! * `report` provides a mirror's status.
 //!
 //! Invariants:
@@ -27,6 +28,7 @@ mod link;
 mod report;
 mod settings;
 mod source;
+mod survey;
 mod syncing;
 
 use std::collections::BTreeMap;

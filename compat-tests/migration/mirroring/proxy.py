@@ -48,11 +48,16 @@ class Proxy:
 
     def stand_before(self, node: Broker) -> str:
         """Returns the address that a node, which does not run yet, will advertise."""
-        (port,) = free_ports(1)
-        self._listeners.append(socket.create_server((node.host, port)))
-        threading.Thread(target=self._accept, args=(self._listeners[-1], node), daemon=True).start()
-        node.settings["advertised.listeners"] = f"PLAINTEXT://{node.host}:{port}"
-        return f"{node.host}:{port}"
+        address = self.forward_to(node.host, node.port)
+        node.settings["advertised.listeners"] = f"PLAINTEXT://{address}"
+        return address
+
+    def forward_to(self, host: str, port: int) -> str:
+        """Returns a new address that leads to the given one."""
+        (own_port,) = free_ports(1)
+        self._listeners.append(socket.create_server((host, own_port)))
+        threading.Thread(target=self._accept, args=(self._listeners[-1], (host, port)), daemon=True).start()
+        return f"{host}:{own_port}"
 
     def hold(self, is_chosen: Callable[[Request], bool]) -> Hold:
         """Holds requests back from now on, in place of the hold before. What that has caught waits for its release."""
@@ -80,13 +85,13 @@ class Proxy:
             listener.shutdown(socket.SHUT_RDWR)
             listener.close()
 
-    def _accept(self, listener: socket.socket, node: Broker) -> None:
+    def _accept(self, listener: socket.socket, node: tuple[str, int]) -> None:
         with suppress(OSError):
             while True:
                 threading.Thread(target=self._serve, args=(listener.accept()[0], node), daemon=True).start()
 
-    def _serve(self, client: socket.socket, node: Broker) -> None:
-        with suppress(OSError), client, socket.create_connection((node.host, node.port)) as server:
+    def _serve(self, client: socket.socket, node: tuple[str, int]) -> None:
+        with suppress(OSError), client, socket.create_connection(node) as server:
             for end in (client, server):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             asked: queue.SimpleQueue[Request] = queue.SimpleQueue()

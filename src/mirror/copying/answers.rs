@@ -13,7 +13,8 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 
 use super::item::{CopyItem, CopyShared};
 use crate::identity::check_last_batches;
-use crate::source::{SourceView, confirm_epoch};
+use crate::source::SourceView;
+use crate::survey::{SURVEY_TIMEOUT, SourceSurvey};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use ottla_base::sabotage;
@@ -238,22 +239,32 @@ impl<'a> AnswerRound<'a> {
         }
     }
 
-    /// A leader that is isolated from its controller can be unaware of its successor, whose records it lacks. Its epoch
-    /// is then older than the last copied batch. So is that of a source that was restored from older disks, which has
-    /// lost records. Only the other brokers of the source can tell the two cases apart.
+    /// A deposed leader that is unaware of its successor lacks the successor's records, which are not lost.
     async fn ignore_deposed_leader(&mut self) {
-        let is_behind = |asked: &AskedPartition<'_>| (0..asked.at.last_epoch).contains(&asked.item.source_epoch);
-        let doubted: Vec<_> = self.diverged.extract_if(.., |(asked, _)| is_behind(asked)).collect();
+        let doubted: Vec<_> = self.diverged.extract_if(.., |(asked, _)| asked.item.source_epoch >= 0).collect();
         if doubted.is_empty() {
             return;
         }
-        let topics: BTreeSet<&str> = doubted.iter().map(|(asked, _)| &**asked.item.topic()).collect();
-        let views = SourceView::of_every_broker(&self.shared.link, self.client, &Vec::from_iter(topics)).await;
+        let link = &self.shared.link;
+        let topics = Vec::from_iter(BTreeSet::from_iter(doubted.iter().map(|(asked, _)| &**asked.item.topic())));
+        let view = match SourceView::of(link, self.client, Some(&topics)).await {
+            Ok(view) => view,
+            Err(why) => return doubted.iter().for_each(|(asked, _)| self.shared.retry(asked.item, why.clone())),
+        };
+        let survey = SourceSurvey::take(link, &view, &topics).await;
         for (asked, parting) in doubted {
-            match confirm_epoch(&views, &asked.item.name(), asked.item.source_epoch) {
-                Ok(()) => self.diverged.push((asked, parting)),
-                Err(why) => self.shared.retry(asked.item, why),
-            }
+            let item = asked.item;
+            let verdict = survey.check_epoch(link, &item.name(), item.source_epoch).and_then(|()| {
+                let topic = view.original(item.topic(), &item.note);
+                survey.check_replicas(topic.map_err(|code| format!("the source returned {}", code.name()))?)
+            });
+            let Err(why) = verdict else {
+                self.diverged.push((asked, parting));
+                continue;
+            };
+            self.shared.retry(item, why);
+            // A survey delays the other partitions of this fetcher.
+            item.progress.lock().not_before = Some(link.env().now() + SURVEY_TIMEOUT);
         }
     }
 

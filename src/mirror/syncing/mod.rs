@@ -207,10 +207,12 @@ impl MirrorSyncer<'_> {
         self.copy_all(view, goals, GroupRound::Last).await?;
         // Nothing may have changed at the source while the rest was copied.
         let view = SourceView::of(link, &link.source, None).await;
-        self.topics.follow(link, &Notices::of(Area::Source).publish_result(link, view)?, &goals.definition).await?;
+        let view = Notices::of(Area::Source).publish_result(link, view)?;
+        self.topics.follow(link, &view, &goals.definition).await?;
         let again = source_ends(link, &stop::partitions(link, false)?, Visible::Everything).await?;
         self.stop.check(link, (&again, &stable, &copied))?;
         self.groups.check_unmoved(link).await?;
+        stop::check_leaders(link, &view, &again).await?;
         stop::promote(link, &again, false).await
     }
 }

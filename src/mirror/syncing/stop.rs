@@ -12,6 +12,7 @@ use super::notices::Area;
 use crate::identity::check_last_batches;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
+use crate::survey::SourceSurvey;
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_admin::standby::{Takeover, TakeoverInquiry};
 use ottla_base::ids::{LeaderEpoch, Offset};
@@ -147,6 +148,17 @@ pub async fn check_identity(link: &MirrorLink, local: &KafkaClient, ends: &Parti
             Err(why) => format!("cannot be compared with the source: {why}"),
         };
         return Err(Area::Source.error(Some(&name.topic), format!("partition {} {why}", name.partition)));
+    }
+    Ok(())
+}
+
+/// Fails if `view`, whose leaders have reported `ends`, is outdated according to another available source broker.
+pub async fn check_leaders(link: &MirrorLink, view: &SourceView, ends: &PartitionEnds) -> Result<(), MirrorNotice> {
+    let topics = Vec::from_iter(BTreeSet::from_iter(ends.keys().map(|name| name.topic.as_str())));
+    let survey = SourceSurvey::take(link, view, &topics).await;
+    for (name, epoch) in ends.keys().filter_map(|name| Some((name, view.epoch(name)?))) {
+        let checked = survey.check_epoch(link, name, epoch);
+        checked.map_err(|why| Area::Source.error(Some(&name.topic), format!("partition {}: {why}", name.partition)))?;
     }
     Ok(())
 }

@@ -9,6 +9,7 @@ use super::notices::{Area, Notices};
 use super::topic_settings::wanted;
 use crate::link::MirrorLink;
 use crate::source::{SourceView, ViewedTopic};
+use crate::survey::SourceSurvey;
 use ottla_admin::mirrors::{MirrorNotice, MirrorState};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics;
@@ -143,6 +144,7 @@ impl TopicAdopter {
             false => SourceView::of(link, &link.source, Some(&names)).await?,
         };
         let before = std::mem::take(&mut self.missing);
+        let mut survey = None;
         for (topic, note) in &closed {
             let view = if named.topics.contains_key(&*topic.name) { &named } else { view };
             let why = match view.original(&topic.name, note) {
@@ -154,6 +156,18 @@ impl TopicAdopter {
                     self.missing.insert(topic.name.to_string());
                     if !before.contains(&*topic.name) {
                         continue;
+                    }
+                    if !note.is_orphan() {
+                        // An isolated broker does not know the topics that were created since.
+                        let survey = match &mut survey {
+                            Some(survey) => survey,
+                            none => none.insert(SourceSurvey::take(link, &named, &names).await),
+                        };
+                        let informed = survey.views().find(|(_, view)| view.original(&topic.name, note).is_ok());
+                        if let Some((broker, _)) = informed {
+                            link.source.prefer(broker.clone());
+                            continue;
+                        }
                     }
                     Some(DELETED)
                 }

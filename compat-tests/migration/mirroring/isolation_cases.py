@@ -1,0 +1,73 @@
+"""A source broker that is isolated from its controller, and keeps serving a partition that it no longer leads."""
+
+from collections.abc import Iterator
+from contextlib import closing, contextmanager
+from pathlib import Path
+from types import SimpleNamespace
+
+from mirror import Mirror, copy_of, site
+from proxy import Hold, Proxy
+from side import Side
+
+from harness.waiting import until
+
+
+@contextmanager
+def deposed_leader(work: Path) -> Iterator[tuple[Mirror, Hold]]:
+    """Yields a mirror that requests metadata from broker 1, and what isolates that broker.
+
+    Broker 1 and the copy have three records of `orders`. Broker 2 has replaced it as leader, and has seven.
+    """
+    source = site(work / "source", 2, {"min.insync.replicas": "1"})
+    isolated, controller = source.nodes
+    isolated.settings["process.roles"] = "broker"
+    with closing(Proxy()) as proxy:
+        address = proxy.forward_to(controller.controller_host, controller.controller_port)
+        isolated.cluster = controller.cluster = SimpleNamespace(dynamic=False, voters=f"2@{address}")
+        controller.settings["advertised.listeners"] = f"PLAINTEXT://{controller.bootstrap},CONTROLLER://{address}"
+        with (source, closing(Side([controller])) as side,
+              copy_of(side, site(work / "target"), f"bootstrap.servers={isolated.bootstrap}") as mirror):
+            side.create("orders", replicas=[[1, 2]])
+            side.write("orders", 3)
+            mirror.start()
+            mirror.await_level("orders")
+            isolation = proxy.hold(lambda _: True)
+            until("broker 2 to lead", lambda: side.layout("orders")[0]["leader_id"] == 2)
+            side.write("orders", 4)
+            yield mirror, isolation
+
+
+def test_deposed_leader_lacks_copied_records(work: Path) -> None:
+    """The source has lost nothing, so the mirror finds the current leader and continues."""
+    with deposed_leader(work) as (mirror, _isolation):
+        mirror.define("--alter", f"bootstrap.servers={mirror.source.nodes[0].bootstrap}")
+        mirror.await_level("orders")
+        mirror.define("--alter")
+        mirror.site.node().stop()
+        mirror.source.write("orders", 2)
+        mirror.site.node().start()
+        mirror.await_same("orders")
+
+
+def test_deposed_leader_cannot_complete_a_cutover(work: Path) -> None:
+    """The copy ends where the deposed leader's log does, but the source has acknowledged more records."""
+    with deposed_leader(work) as (mirror, isolation):
+        mirror.begin_stop()
+        mirror.await_obstacle("ends at offset 3 here but at offset 7")
+        isolation.released.set()
+        mirror.stop()
+        assert len(mirror.target.values("orders")) == 7
+
+
+def test_isolated_broker_lacks_a_new_topic(work: Path) -> None:
+    """A topic that was created after the isolation began is not reported as deleted."""
+    with deposed_leader(work) as (mirror, _isolation):
+        mirror.define("--alter", f"bootstrap.servers={mirror.source.nodes[0].bootstrap}")
+        mirror.source.create("later", replicas=[[2]])
+        until("the new topic", lambda: "later" in mirror.target.topics())
+        mirror.define("--alter")
+        mirror.site.node().stop()
+        mirror.source.create("last", replicas=[[2]])
+        mirror.site.node().start()
+        until("a topic that only broker 2 knows", lambda: "last" in mirror.target.topics())
+        assert mirror.states()["later"] != "FAILED"

@@ -1,0 +1,97 @@
+//! The metadata of all brokers of a source, requested before a step that cannot be undone.
+//!
+//! A broker that is isolated from its controller keeps serving its old metadata, and the partitions that it used to
+//! lead. Only the other brokers can reveal this.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use futures_util::future::join_all;
+
+use crate::link::MirrorLink;
+use crate::source::{SourceView, ViewedTopic};
+use ottla_base::ids::LeaderEpoch;
+use ottla_client::{BrokerAddress, PartitionName};
+
+/// How long a survey waits for the slowest broker.
+pub const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
+
+/// The response of each broker, by ID.
+pub struct SourceSurvey(BTreeMap<i32, (BrokerAddress, Result<SourceView, String>)>);
+
+impl SourceSurvey {
+    /// Requests the metadata of `topics` from every broker that `view` lists.
+    pub async fn take(link: &MirrorLink, view: &SourceView, topics: &[&str]) -> SourceSurvey {
+        let ask = async |id: i32, broker: BrokerAddress| {
+            let client = link.settings.client_of(broker.clone());
+            let view = link.env().timeout(SURVEY_TIMEOUT, Box::pin(SourceView::of(link, &client, Some(topics)))).await;
+            (id, (broker, view.unwrap_or_else(|| Err("the request timed out".into()))))
+        };
+        let requests: Vec<_> = view.brokers.iter().map(|(id, broker)| ask(*id, broker.clone())).collect();
+        SourceSurvey(join_all(requests).await.into_iter().collect())
+    }
+
+    /// Fails if a broker knows a later leader epoch of the partition. That broker becomes the source of metadata.
+    pub fn check_epoch(&self, link: &MirrorLink, name: &PartitionName, epoch: LeaderEpoch) -> Result<(), String> {
+        let Some((broker, newer)) = self.newer_epoch(name, epoch) else { return Ok(()) };
+        link.source.prefer(broker.clone());
+        Err(format!("the source's leader epoch has changed from {epoch} to {newer}"))
+    }
+
+    /// Fails unless the brokers that have replicas of the topic have responded. One of them could be its leader.
+    pub fn check_replicas(&self, topic: &ViewedTopic) -> Result<(), String> {
+        let failure = |id| Some((id, self.0.get(id)?.1.as_ref().err()?));
+        topic.brokers.iter().find_map(failure).map_or(Ok(()), |(id, why)| {
+            Err(format!("cannot confirm the source's leader because source broker {id} is unavailable: {why}"))
+        })
+    }
+
+    /// The views of the brokers that have responded.
+    pub fn views(&self) -> impl Iterator<Item = (&BrokerAddress, &SourceView)> {
+        self.0.values().filter_map(|(broker, view)| Some((broker, view.as_ref().ok()?)))
+    }
+
+    fn newer_epoch(&self, name: &PartitionName, epoch: LeaderEpoch) -> Option<(&BrokerAddress, LeaderEpoch)> {
+        let epochs = self.views().filter_map(|(broker, view)| Some((broker, view.epoch(name)?)));
+        epochs.filter(|(_, other)| *other > epoch).max_by_key(|(_, other)| *other)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use ottla_base::ids::TopicId;
+    use ottla_client::Address;
+
+    fn topic(epoch: LeaderEpoch) -> ViewedTopic {
+        let (brokers, partitions) = ([0, 1].into(), vec![(0, epoch)]);
+        ViewedTopic { id: TopicId(0), is_internal: false, factor: 2, brokers, partitions }
+    }
+
+    /// The leader epoch that each broker reports. `None` is an unavailable broker.
+    fn survey(epochs: &[Option<LeaderEpoch>]) -> SourceSurvey {
+        let view = |epoch| SourceView { topics: [("orders".into(), Ok(topic(epoch)))].into(), ..SourceView::default() };
+        let response = |(id, epoch): (u16, &Option<LeaderEpoch>)| {
+            let broker = BrokerAddress { id: None, address: Address { host: "source".into(), port: id } };
+            (id.into(), (broker, epoch.map(view).ok_or("timed out".into())))
+        };
+        SourceSurvey((0..).zip(epochs).map(response).collect())
+    }
+
+    #[test]
+    fn the_broker_with_the_latest_epoch_is_found() {
+        let newer = |epochs| {
+            let survey = survey(epochs);
+            survey.newer_epoch(&PartitionName::new("orders", 0), 1).map(|(broker, epoch)| (broker.address.port, epoch))
+        };
+        assert_eq!(newer(&[Some(1), Some(0), None]), None);
+        assert_eq!(newer(&[Some(1), None, Some(4), Some(2)]), Some((2, 4)));
+    }
+
+    #[test]
+    fn only_listed_brokers_with_replicas_must_respond() {
+        assert_eq!(survey(&[Some(1), Some(1), None]).check_replicas(&topic(1)), Ok(()));
+        assert_eq!(survey(&[Some(1)]).check_replicas(&topic(1)), Ok(()));
+        assert!(survey(&[Some(1), None]).check_replicas(&topic(1)).unwrap_err().contains("broker 1 is unavailable"));
+    }
+}
