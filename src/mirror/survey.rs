@@ -9,12 +9,12 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use crate::link::MirrorLink;
-use crate::source::{SourceView, ViewedTopic};
+use crate::source::SourceView;
 use ottla_base::ids::LeaderEpoch;
 use ottla_client::{BrokerAddress, PartitionName};
 
-/// How long a survey waits for the slowest broker.
-pub const SURVEY_TIMEOUT: Duration = Duration::from_secs(3);
+/// How long a survey waits for the slowest broker, including the connection and the authentication.
+const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
 
 /// The response of each broker, by ID.
 pub struct SourceSurvey(BTreeMap<i32, (BrokerAddress, Result<SourceView, String>)>);
@@ -31,6 +31,14 @@ impl SourceSurvey {
         SourceSurvey(join_all(requests).await.into_iter().collect())
     }
 
+    /// Fails if a broker no longer lists one that `view` does, which is how an isolated broker appears to the others.
+    /// The broker with the shorter list becomes the source of metadata.
+    pub fn check_brokers(&self, link: &MirrorLink, view: &SourceView) -> Result<(), String> {
+        let Some((broker, id)) = self.unlisted_broker(view) else { return Ok(()) };
+        link.source.prefer(broker.clone());
+        Err(format!("the source's brokers disagree on whether broker {id} is available"))
+    }
+
     /// Fails if a broker knows a later leader epoch of the partition. That broker becomes the source of metadata.
     pub fn check_epoch(&self, link: &MirrorLink, name: &PartitionName, epoch: LeaderEpoch) -> Result<(), String> {
         let Some((broker, newer)) = self.newer_epoch(name, epoch) else { return Ok(()) };
@@ -39,7 +47,8 @@ impl SourceSurvey {
     }
 
     /// Fails unless the brokers that have replicas of the topic have responded. One of them could be its leader.
-    pub fn check_replicas(&self, topic: &ViewedTopic) -> Result<(), String> {
+    pub fn check_replicas(&self, view: &SourceView, topic: &str) -> Result<(), String> {
+        let Some(Ok(topic)) = view.topics.get(topic) else { return Err("the source does not list the topic".into()) };
         let failure = |id| Some((id, self.0.get(id)?.1.as_ref().err()?));
         topic.brokers.iter().find_map(failure).map_or(Ok(()), |(id, why)| {
             Err(format!("cannot confirm the source's leader because source broker {id} is unavailable: {why}"))
@@ -51,6 +60,11 @@ impl SourceSurvey {
         self.0.values().filter_map(|(broker, view)| Some((broker, view.as_ref().ok()?)))
     }
 
+    fn unlisted_broker(&self, view: &SourceView) -> Option<(&BrokerAddress, i32)> {
+        let unlisted = |other: &SourceView| view.brokers.keys().copied().find(|id| !other.brokers.contains_key(id));
+        self.views().find_map(|(broker, other)| Some((broker, unlisted(other)?)))
+    }
+
     fn newer_epoch(&self, name: &PartitionName, epoch: LeaderEpoch) -> Option<(&BrokerAddress, LeaderEpoch)> {
         let epochs = self.views().filter_map(|(broker, view)| Some((broker, view.epoch(name)?)));
         epochs.filter(|(_, other)| *other > epoch).max_by_key(|(_, other)| *other)
@@ -60,17 +74,19 @@ impl SourceSurvey {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use ottla_base::ids::TopicId;
+    use crate::source::ViewedTopic;
+    use ottla_base::ids::KafkaUuid;
     use ottla_client::Address;
 
-    fn topic(epoch: LeaderEpoch) -> ViewedTopic {
+    /// One topic with replicas on brokers 0 and 1.
+    fn view(epoch: LeaderEpoch) -> SourceView {
         let (brokers, partitions) = ([0, 1].into(), vec![(0, epoch)]);
-        ViewedTopic { id: TopicId(0), is_internal: false, factor: 2, brokers, partitions }
+        let topic = ViewedTopic { id: KafkaUuid(0), is_internal: false, factor: 2, brokers, partitions };
+        SourceView { topics: [("orders".into(), Ok(topic))].into(), ..SourceView::default() }
     }
 
     /// The leader epoch that each broker reports. `None` is an unavailable broker.
     fn survey(epochs: &[Option<LeaderEpoch>]) -> SourceSurvey {
-        let view = |epoch| SourceView { topics: [("orders".into(), Ok(topic(epoch)))].into(), ..SourceView::default() };
         let response = |(id, epoch): (u16, &Option<LeaderEpoch>)| {
             let broker = BrokerAddress { id: None, address: Address { host: "source".into(), port: id } };
             (id.into(), (broker, epoch.map(view).ok_or("timed out".into())))
@@ -90,8 +106,13 @@ mod tests {
 
     #[test]
     fn only_listed_brokers_with_replicas_must_respond() {
-        assert_eq!(survey(&[Some(1), Some(1), None]).check_replicas(&topic(1)), Ok(()));
-        assert_eq!(survey(&[Some(1)]).check_replicas(&topic(1)), Ok(()));
-        assert!(survey(&[Some(1), None]).check_replicas(&topic(1)).unwrap_err().contains("broker 1 is unavailable"));
+        assert_eq!(survey(&[Some(1), Some(1), None]).check_replicas(&view(1), "orders"), Ok(()));
+        assert_eq!(survey(&[Some(1)]).check_replicas(&view(1), "orders"), Ok(()));
+        assert!(
+            survey(&[Some(1), None])
+                .check_replicas(&view(1), "orders")
+                .unwrap_err()
+                .contains("broker 1 is unavailable")
+        );
     }
 }

@@ -6,15 +6,15 @@ from pathlib import Path
 from types import SimpleNamespace
 
 from mirror import Mirror, copy_of, site
-from proxy import Hold, Proxy
+from proxy import Proxy
 from side import Side
 
 from harness.waiting import until
 
 
 @contextmanager
-def deposed_leader(work: Path) -> Iterator[tuple[Mirror, Hold]]:
-    """Yields a mirror that requests metadata from broker 1, and what isolates that broker.
+def deposed_leader(work: Path) -> Iterator[Mirror]:
+    """Yields a mirror that requests metadata from broker 1, which is isolated.
 
     Broker 1 and the copy have three records of `orders`. Broker 2 has replaced it as leader, and has seven.
     """
@@ -31,15 +31,15 @@ def deposed_leader(work: Path) -> Iterator[tuple[Mirror, Hold]]:
             side.write("orders", 3)
             mirror.start()
             mirror.await_level("orders")
-            isolation = proxy.hold(lambda _: True)
+            proxy.hold(lambda _: True)
             until("broker 2 to lead", lambda: side.layout("orders")[0]["leader_id"] == 2)
             side.write("orders", 4)
-            yield mirror, isolation
+            yield mirror
 
 
 def test_deposed_leader_lacks_copied_records(work: Path) -> None:
     """The source has lost nothing, so the mirror finds the current leader and continues."""
-    with deposed_leader(work) as (mirror, _isolation):
+    with deposed_leader(work) as mirror:
         mirror.define("--alter", f"bootstrap.servers={mirror.source.nodes[0].bootstrap}")
         mirror.await_level("orders")
         mirror.define("--alter")
@@ -50,18 +50,17 @@ def test_deposed_leader_lacks_copied_records(work: Path) -> None:
 
 
 def test_deposed_leader_cannot_complete_a_cutover(work: Path) -> None:
-    """The copy ends where the deposed leader's log does, but the source has acknowledged more records."""
-    with deposed_leader(work) as (mirror, isolation):
-        mirror.begin_stop()
-        mirror.await_obstacle("ends at offset 3 here but at offset 7")
-        isolation.released.set()
+    """The copy ends where the deposed leader's log does, but the source has more records and another topic."""
+    with deposed_leader(work) as mirror:
+        mirror.source.create("later", replicas=[[2]])
+        mirror.source.write("later", 2)
         mirror.stop()
-        assert len(mirror.target.values("orders")) == 7
+        assert [len(mirror.target.values(topic)) for topic in ("orders", "later")] == [7, 2]
 
 
 def test_isolated_broker_lacks_a_new_topic(work: Path) -> None:
     """A topic that was created after the isolation began is not reported as deleted."""
-    with deposed_leader(work) as (mirror, _isolation):
+    with deposed_leader(work) as mirror:
         mirror.define("--alter", f"bootstrap.servers={mirror.source.nodes[0].bootstrap}")
         mirror.source.create("later", replicas=[[2]])
         until("the new topic", lambda: "later" in mirror.target.topics())

@@ -14,7 +14,7 @@ use kafka_protocol::messages::fetch_response::PartitionData;
 use super::item::{CopyItem, CopyShared};
 use crate::identity::check_last_batches;
 use crate::source::SourceView;
-use crate::survey::{SURVEY_TIMEOUT, SourceSurvey};
+use crate::survey::SourceSurvey;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use ottla_base::sabotage;
@@ -29,6 +29,8 @@ const DAMAGED_ANSWERS: u32 = 3;
 const EPOCH_JUMP_MAX: LeaderEpoch = 100_000;
 /// How long a partition waits for its last batch to be committed, so that it can be compared.
 const COMMIT_PAUSE: Duration = Duration::from_millis(20);
+/// The pause after a survey that a broker did not respond to. Surveys delay the other partitions of the fetcher.
+const SURVEY_PAUSE: Duration = Duration::from_secs(5);
 
 /// A partition in a fetch.
 #[derive(Clone, Copy)]
@@ -254,17 +256,14 @@ impl<'a> AnswerRound<'a> {
         let survey = SourceSurvey::take(link, &view, &topics).await;
         for (asked, parting) in doubted {
             let item = asked.item;
-            let verdict = survey.check_epoch(link, &item.name(), item.source_epoch).and_then(|()| {
-                let topic = view.original(item.topic(), &item.note);
-                survey.check_replicas(topic.map_err(|code| format!("the source returned {}", code.name()))?)
-            });
-            let Err(why) = verdict else {
+            if let Err(why) = survey.check_epoch(link, &item.name(), item.source_epoch) {
+                self.shared.retry(item, why);
+            } else if let Err(why) = survey.check_replicas(&view, item.topic()) {
+                self.shared.retry(item, why);
+                item.progress.lock().not_before = Some(link.env().now() + SURVEY_PAUSE);
+            } else {
                 self.diverged.push((asked, parting));
-                continue;
-            };
-            self.shared.retry(item, why);
-            // A survey delays the other partitions of this fetcher.
-            item.progress.lock().not_before = Some(link.env().now() + SURVEY_TIMEOUT);
+            }
         }
     }
 

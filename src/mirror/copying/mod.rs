@@ -20,6 +20,7 @@ use self::item::{CopyItem, CopyShared};
 use self::progress::PartitionCopy;
 use crate::link::{MirrorLink, OwnedTask};
 use crate::source::SourceView;
+use crate::survey::SourceSurvey;
 use ottla_base::ids::LeaderEpoch;
 use ottla_base::sabotage;
 use ottla_client::BrokerAddress;
@@ -57,7 +58,8 @@ pub async fn run(link: Arc<MirrorLink>) {
             names.dedup();
             copier.view = SourceView::of(&shared.link, &shared.link.source, Some(&names)).await;
             let pause = if copier.view.is_ok() { shared.link.refresh_interval() } else { shared.link.settings.backoff };
-            ask_at = env.now() + pause;
+            let is_outdated = items.iter().any(|item| item.note.is_stopping()) && copier.is_view_outdated().await;
+            ask_at = env.now() + if is_outdated { shared.link.settings.backoff } else { pause };
         }
         let is_idle = items.is_empty();
         let (raises, are_all_led) = copier.assign(items);
@@ -159,6 +161,12 @@ impl MirrorCopier {
             assigned.send_replace(Arc::new(items));
         }
         (raises, are_all_led)
+    }
+
+    /// Switches to another source broker if this one is isolated. A cutover would wait for the isolation to end.
+    async fn is_view_outdated(&self) -> bool {
+        let (link, Ok(view)) = (&self.shared.link, &self.view) else { return false };
+        SourceSurvey::take(link, view, &[]).await.check_brokers(link, view).is_err()
     }
 
     fn leader_of(&self, item: &CopyItem) -> Result<(BrokerAddress, LeaderEpoch), String> {

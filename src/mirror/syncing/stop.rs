@@ -152,13 +152,17 @@ pub async fn check_identity(link: &MirrorLink, local: &KafkaClient, ends: &Parti
     Ok(())
 }
 
-/// Fails if `view`, whose leaders have reported `ends`, is outdated according to another available source broker.
-pub async fn check_leaders(link: &MirrorLink, view: &SourceView, ends: &PartitionEnds) -> Result<(), MirrorNotice> {
-    let topics = Vec::from_iter(BTreeSet::from_iter(ends.keys().map(|name| name.topic.as_str())));
+/// Fails unless the other source brokers confirm `view`. An outdated view would hide new records, partitions or topics.
+pub async fn check_view(link: &MirrorLink, view: &SourceView, stopping: &[PartitionName]) -> Result<(), MirrorNotice> {
+    let topics = Vec::from_iter(BTreeSet::from_iter(stopping.iter().map(|name| name.topic.as_str())));
     let survey = SourceSurvey::take(link, view, &topics).await;
-    for (name, epoch) in ends.keys().filter_map(|name| Some((name, view.epoch(name)?))) {
+    survey.check_brokers(link, view).map_err(|why| Area::Source.error(None, why))?;
+    for (name, epoch) in stopping.iter().filter_map(|name| Some((name, view.epoch(name)?))) {
         let checked = survey.check_epoch(link, name, epoch);
         checked.map_err(|why| Area::Source.error(Some(&name.topic), format!("partition {}: {why}", name.partition)))?;
+    }
+    for topic in topics {
+        survey.check_replicas(view, topic).map_err(|why| Area::Source.error(Some(topic), why))?;
     }
     Ok(())
 }

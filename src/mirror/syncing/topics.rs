@@ -163,9 +163,8 @@ impl TopicAdopter {
                             Some(survey) => survey,
                             none => none.insert(SourceSurvey::take(link, &named, &names).await),
                         };
-                        let informed = survey.views().find(|(_, view)| view.original(&topic.name, note).is_ok());
-                        if let Some((broker, _)) = informed {
-                            link.source.prefer(broker.clone());
+                        let is_outdated = survey.check_brokers(link, &named).is_err();
+                        if is_outdated || survey.views().any(|(_, view)| view.original(&topic.name, note).is_ok()) {
                             continue;
                         }
                     }
