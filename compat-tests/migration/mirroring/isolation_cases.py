@@ -22,7 +22,7 @@ def deposed_leader(work: Path) -> Iterator[Mirror]:
     isolated, controller = source.nodes
     isolated.settings["process.roles"] = "broker"
     with closing(Proxy()) as proxy:
-        address = proxy.forward_to(controller.controller_host, controller.controller_port)
+        address = proxy.forward_to(lambda: (controller.controller_host, controller.controller_port))
         isolated.cluster = controller.cluster = SimpleNamespace(dynamic=False, voters=f"2@{address}")
         controller.settings["advertised.listeners"] = f"PLAINTEXT://{controller.bootstrap},CONTROLLER://{address}"
         with (source, closing(Side([controller])) as side,

@@ -16,6 +16,8 @@ from harness.broker import Broker, free_ports
 API_VERSIONS = 18
 FETCH, LIST_OFFSETS, OFFSET_FETCH, LIST_GROUPS, WRITE_MARKERS = 1, 2, 9, 16, 27
 DESCRIBE_ACLS, DESCRIBE_CONFIGS, DESCRIBE_QUOTAS, LIST_CONFIG_RESOURCES = 29, 32, 48, 74
+# The host and port for the next connection.
+Goal = Callable[[], tuple[str, int]]
 
 
 class Request(NamedTuple):
@@ -48,16 +50,16 @@ class Proxy:
 
     def stand_before(self, node: Broker) -> str:
         """Returns the address that a node, which does not run yet, will advertise."""
-        address = self.forward_to(node.host, node.port)
+        address = self.forward_to(lambda: (node.host, node.port))
         node.settings["advertised.listeners"] = f"PLAINTEXT://{address}"
         return address
 
-    def forward_to(self, host: str, port: int) -> str:
-        """Returns a new address that leads to the given one."""
-        (own_port,) = free_ports(1)
-        self._listeners.append(socket.create_server((host, own_port)))
-        threading.Thread(target=self._accept, args=(self._listeners[-1], (host, port)), daemon=True).start()
-        return f"{host}:{own_port}"
+    def forward_to(self, goal: Goal) -> str:
+        """Returns a new address that leads to `goal`."""
+        host, (port,) = goal()[0], free_ports(1)
+        self._listeners.append(socket.create_server((host, port)))
+        threading.Thread(target=self._accept, args=(self._listeners[-1], goal), daemon=True).start()
+        return f"{host}:{port}"
 
     def hold(self, is_chosen: Callable[[Request], bool]) -> Hold:
         """Holds requests back from now on, in place of the hold before. What that has caught waits for its release."""
@@ -85,13 +87,13 @@ class Proxy:
             listener.shutdown(socket.SHUT_RDWR)
             listener.close()
 
-    def _accept(self, listener: socket.socket, node: tuple[str, int]) -> None:
+    def _accept(self, listener: socket.socket, goal: Goal) -> None:
         with suppress(OSError):
             while True:
-                threading.Thread(target=self._serve, args=(listener.accept()[0], node), daemon=True).start()
+                threading.Thread(target=self._serve, args=(listener.accept()[0], goal), daemon=True).start()
 
-    def _serve(self, client: socket.socket, node: tuple[str, int]) -> None:
-        with suppress(OSError), client, socket.create_connection(node) as server:
+    def _serve(self, client: socket.socket, goal: Goal) -> None:
+        with suppress(OSError), client, socket.create_connection(goal()) as server:
             for end in (client, server):
                 end.setsockopt(socket.IPPROTO_TCP, socket.TCP_NODELAY, 1)
             asked: queue.SimpleQueue[Request] = queue.SimpleQueue()
