@@ -102,7 +102,9 @@ impl KafkaClient {
     /// The brokers of the cluster and some topics; `None`: all topics. Each topic has an error code of its own.
     pub async fn metadata(&self, topics: Option<&[&str]>) -> Result<MetadataResponse, ClientError> {
         let response = self.call(Destination::Any, METADATA_VERSIONS, &metadata_request(topics), Ok).await?;
-        self.routes.revise(&response);
+        if let Some(cache) = &self.cache {
+            cache.revise(&response);
+        }
         Ok(response)
     }
 

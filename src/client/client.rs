@@ -26,6 +26,8 @@ const REQUEST_TIMEOUT: Duration = Duration::from_secs(30);
 pub struct KafkaClient {
     pub(crate) negotiator: Arc<Negotiator>,
     pub(crate) routes: Arc<dyn Routes>,
+    /// The same object as `routes`, if the client learns its routes from Metadata responses.
+    pub(crate) cache: Option<Arc<MetadataCache>>,
     pub(crate) retries: RetryPolicy,
     pub(crate) request_timeout: Duration,
 }
@@ -33,6 +35,13 @@ pub struct KafkaClient {
 /// Runs a client's own computation off the async threads. In a broker, no Kafka request waits for it.
 pub async fn client_blocking<T: Send + 'static>(env: &Env, work: impl FnOnce() -> T + Send + 'static) -> T {
     ottla_base::env::fair_blocking(env, &"clients".into(), work).await
+}
+
+/// Makes `client` request metadata from `broker`, until that fails. A client with routes of its own ignores this.
+pub fn prefer_broker(client: &KafkaClient, broker: BrokerAddress) {
+    if let Some(cache) = &client.cache {
+        cache.prefer(broker);
+    }
 }
 
 impl KafkaClient {
@@ -46,7 +55,8 @@ impl KafkaClient {
     pub fn over(transport: impl Transport + 'static, bootstrap: Vec<BrokerAddress>) -> KafkaClient {
         let negotiator = Arc::new(Negotiator::new(Box::new(transport)));
         let routes = Arc::new(MetadataCache::new(Arc::clone(&negotiator), bootstrap));
-        KafkaClient { negotiator, routes, retries: RetryPolicy::DEFAULT, request_timeout: REQUEST_TIMEOUT }
+        let cache = Some(Arc::clone(&routes));
+        KafkaClient { negotiator, routes, cache, retries: RetryPolicy::DEFAULT, request_timeout: REQUEST_TIMEOUT }
     }
 
     /// A client over the network that sends no Metadata requests of its own, because `routes` knows the cluster. With a
@@ -54,12 +64,7 @@ impl KafkaClient {
     pub fn routed_by(routes: impl Routes + 'static, connector: Connector, client_id: &str) -> KafkaClient {
         let negotiator = Arc::new(Negotiator::new(Box::new(NetworkTransport::new(connector, client_id))));
         let routes = Arc::new(routes);
-        KafkaClient { negotiator, routes, retries: RetryPolicy::DEFAULT, request_timeout: REQUEST_TIMEOUT }
-    }
-
-    /// Requests metadata from `broker` from now on, until it fails.
-    pub fn prefer(&self, broker: BrokerAddress) {
-        self.routes.prefer(broker);
+        KafkaClient { negotiator, routes, cache: None, retries: RetryPolicy::DEFAULT, request_timeout: REQUEST_TIMEOUT }
     }
 
     /// The same client with another retry policy than [`RetryPolicy::DEFAULT`].

@@ -55,7 +55,7 @@ pub use admin::{
 pub use admin::{CoordinatedTransaction, PartitionProducer, StoredCommit, StoredCommits};
 pub use admin::{GroupFamily, KeptOffset, ListChange, PartitionCodes, QuorumDescription};
 pub use admin::{QuotaKind, QuotaOwner, QuotaRates, ReplicationHealth};
-pub use client::{KafkaClient, client_blocking};
+pub use client::{KafkaClient, client_blocking, prefer_broker};
 pub use consumer::{
     ConsumedRecord, ConsumerReading, GroupConsumer, GroupConsumerSettings, GroupPosition, ResetPolicy, SeekTarget,
     TopicInterest, matching_within, take_within,

@@ -70,8 +70,15 @@ impl Routes for MetadataCache {
             Destination::Coordinator(key_type, key) => drop(cached.coordinators.remove(&(key_type, key.to_owned()))),
         }
     }
+}
 
-    fn revise(&self, response: &MetadataResponse) {
+impl MetadataCache {
+    pub(crate) fn new(negotiator: Arc<Negotiator>, bootstrap: Vec<BrokerAddress>) -> MetadataCache {
+        MetadataCache { negotiator, bootstrap, cached: Mutex::default() }
+    }
+
+    /// Discards the cached routes that `response` contradicts. A deposed leader that is isolated returns no error.
+    pub(crate) fn revise(&self, response: &MetadataResponse) {
         let mut cached = self.cached.lock();
         let listed: Vec<_> = response.brokers.iter().map(|broker| Some(BrokerId(broker.node_id.0))).collect();
         cached.coordinators.retain(|_, coordinator| listed.contains(&coordinator.id));
@@ -84,14 +91,9 @@ impl Routes for MetadataCache {
         }
     }
 
-    fn prefer(&self, broker: BrokerAddress) {
+    /// Sends the requests for [`Destination::Any`] to `broker` until it fails.
+    pub(crate) fn prefer(&self, broker: BrokerAddress) {
         self.cached.lock().any = Some(broker);
-    }
-}
-
-impl MetadataCache {
-    pub(crate) fn new(negotiator: Arc<Negotiator>, bootstrap: Vec<BrokerAddress>) -> MetadataCache {
-        MetadataCache { negotiator, bootstrap, cached: Mutex::default() }
     }
 
     /// The first broker that answers: of the bootstrap addresses, then of those that the cluster has named.

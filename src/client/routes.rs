@@ -2,8 +2,6 @@
 
 use std::time::Duration;
 
-use kafka_protocol::messages::MetadataResponse;
-
 use crate::error::{BrokerAddress, ClientError};
 use ottla_base::env::BoxFuture;
 use ottla_base::ids::{BrokerId, PartitionIndex};
@@ -36,12 +34,6 @@ pub trait Routes: Send + Sync {
 
     /// A request to `to` has failed with a retriable error, so a cached route may be stale.
     fn invalidate(&self, _to: Destination<'_>, _error: &ClientError) {}
-
-    /// Discards the cached routes that `response` contradicts. A deposed leader that is isolated returns no error.
-    fn revise(&self, _response: &MetadataResponse) {}
-
-    /// Sends the requests for [`Destination::Any`] to `broker` until it fails.
-    fn prefer(&self, _broker: BrokerAddress) {}
 }
 
 /// One broker is every destination, whatever the cluster advertises.

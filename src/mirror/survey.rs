@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_base::ids::LeaderEpoch;
-use ottla_client::{BrokerAddress, PartitionName};
+use ottla_client::{BrokerAddress, PartitionName, prefer_broker};
 
 /// How long a survey waits for the slowest broker, including the connection and the authentication.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -35,14 +35,14 @@ impl SourceSurvey {
     /// The broker with the shorter list becomes the source of metadata.
     pub fn check_brokers(&self, link: &MirrorLink, view: &SourceView) -> Result<(), String> {
         let Some((broker, id)) = self.unlisted_broker(view) else { return Ok(()) };
-        link.source.prefer(broker.clone());
+        prefer_broker(&link.source, broker.clone());
         Err(format!("the source's brokers disagree on whether broker {id} is available"))
     }
 
     /// Fails if a broker knows a later leader epoch of the partition. That broker becomes the source of metadata.
     pub fn check_epoch(&self, link: &MirrorLink, name: &PartitionName, epoch: LeaderEpoch) -> Result<(), String> {
         let Some((broker, newer)) = self.newer_epoch(name, epoch) else { return Ok(()) };
-        link.source.prefer(broker.clone());
+        prefer_broker(&link.source, broker.clone());
         Err(format!("the source's leader epoch has changed from {epoch} to {newer}"))
     }
 
