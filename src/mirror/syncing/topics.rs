@@ -144,29 +144,24 @@ impl TopicAdopter {
             false => SourceView::of(link, &link.source, Some(&names)).await?,
         };
         let before = std::mem::take(&mut self.missing);
-        let mut survey = None;
+        let view_of = |name: &str| if named.topics.contains_key(name) { &named } else { view };
+        let is_missing_again = |name: &str, note: &MirroredTopic| {
+            let error = view_of(name).original(name, note).err();
+            before.contains(name) && error == Some(ErrorCode::UnknownTopicOrPartition)
+        };
+        let doubted = closed.iter().map(|(topic, note)| (&*topic.name, note));
+        let doubted = doubted.filter(|(name, note)| !note.is_orphan() && is_missing_again(name, note)).collect();
+        let unconfirmed = unconfirmed_deletions(link, &named, doubted).await;
         for (topic, note) in &closed {
-            let view = if named.topics.contains_key(&*topic.name) { &named } else { view };
-            let why = match view.original(&topic.name, note) {
+            let why = match view_of(&topic.name).original(&topic.name, note) {
                 // Without an ID, a topic that is back after its deletion is another one.
                 Ok(_) if note.source_id == 0 && note.is_orphan() => Some(REPLACED),
                 Ok(_) => None,
                 Err(ErrorCode::InconsistentTopicId) => Some(REPLACED),
                 Err(ErrorCode::UnknownTopicOrPartition) => {
                     self.missing.insert(topic.name.to_string());
-                    if !before.contains(&*topic.name) {
+                    if !before.contains(&*topic.name) || unconfirmed.contains(&*topic.name) {
                         continue;
-                    }
-                    if !note.is_orphan() {
-                        // An isolated broker does not know the topics that were created since.
-                        let survey = match &mut survey {
-                            Some(survey) => survey,
-                            none => none.insert(SourceSurvey::take(link, &named, &names).await),
-                        };
-                        let is_outdated = survey.check_brokers(link, &named).is_err();
-                        if is_outdated || survey.views().any(|(_, view)| view.original(&topic.name, note).is_ok()) {
-                            continue;
-                        }
                     }
                     Some(DELETED)
                 }
@@ -186,6 +181,21 @@ impl TopicAdopter {
         }
         Ok(())
     }
+}
+
+/// The topics of `missing` that may still exist. An isolated broker does not know the topics that were created since.
+async fn unconfirmed_deletions<'a>(
+    link: &MirrorLink,
+    view: &SourceView,
+    mut missing: BTreeMap<&'a str, &MirroredTopic>,
+) -> BTreeSet<&'a str> {
+    if !missing.is_empty() {
+        let survey = SourceSurvey::take(link, view, &Vec::from_iter(missing.keys().copied())).await;
+        if survey.check_brokers(link, view).is_ok() {
+            missing.retain(|name, note| survey.views().any(|(_, other)| other.original(name, note).is_ok()));
+        }
+    }
+    missing.into_keys().collect()
 }
 
 /// The topics of the source that are to be copied, and have no copy yet. Every other chosen one must have a whole copy.
