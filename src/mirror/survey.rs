@@ -7,24 +7,45 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use futures_util::future::join_all;
+use tokio::time::Instant;
 
 use crate::link::MirrorLink;
 use crate::source::SourceView;
-use ottla_base::ids::LeaderEpoch;
+use ottla_base::ids::{LeaderEpoch, internal_topics};
 use ottla_client::{BrokerAddress, PartitionName, prefer_broker};
 
 /// How long a survey waits for the slowest broker, including the connection and the authentication.
 const SURVEY_TIMEOUT: Duration = Duration::from_secs(10);
+/// The least time between two isolation checks. Each one opens a connection to every source broker.
+const CHECK_INTERVAL: Duration = Duration::from_secs(5);
 
 /// The response of each broker, by ID.
 pub struct SourceSurvey(BTreeMap<i32, (BrokerAddress, Result<SourceView, String>)>);
 
+/// Moves a link away from an isolated source broker, on which a cutover would wait for the isolation to end.
+#[derive(Default)]
+pub struct IsolationCheck {
+    not_before: Option<Instant>,
+}
+
+impl IsolationCheck {
+    /// True if the link has switched to another broker. Does nothing until `CHECK_INTERVAL` has passed.
+    pub async fn run(&mut self, link: &MirrorLink, view: &SourceView) -> bool {
+        if self.not_before.is_some_and(|due| link.env().now() < due) {
+            return false;
+        }
+        let survey = SourceSurvey::take(link, view, Some(&[])).await;
+        self.not_before = Some(link.env().now() + CHECK_INTERVAL);
+        survey.check_brokers(link, view).is_err()
+    }
+}
+
 impl SourceSurvey {
-    /// Requests the metadata of `topics` from every broker that `view` lists.
-    pub async fn take(link: &MirrorLink, view: &SourceView, topics: &[&str]) -> SourceSurvey {
+    /// Requests the metadata of `topics`, or of all topics, from every broker that `view` lists.
+    pub async fn take(link: &MirrorLink, view: &SourceView, topics: Option<&[&str]>) -> SourceSurvey {
         let ask = async |id: i32, broker: BrokerAddress| {
             let client = link.settings.client_of(broker.clone());
-            let view = link.env().timeout(SURVEY_TIMEOUT, Box::pin(SourceView::of(link, &client, Some(topics)))).await;
+            let view = link.env().timeout(SURVEY_TIMEOUT, Box::pin(SourceView::of(link, &client, topics))).await;
             (id, (broker, view.unwrap_or_else(|| Err("the request timed out".into()))))
         };
         let requests: Vec<_> = view.brokers.iter().map(|(id, broker)| ask(*id, broker.clone())).collect();
@@ -55,6 +76,20 @@ impl SourceSurvey {
         })
     }
 
+    /// Fails if a broker knows a selected topic, or partitions of one, that `view` lacks. That broker becomes the
+    /// source of metadata.
+    pub fn check_partitions(&self, link: &MirrorLink, view: &SourceView) -> Result<(), String> {
+        let is_selected = |name: &str| !internal_topics::is_internal(name) && link.settings.topics.has(name);
+        let Some((broker, topic)) = self.larger_topic(view, is_selected) else { return Ok(()) };
+        prefer_broker(&link.source, broker.clone());
+        Err(format!("the source's brokers disagree on the partitions of topic {topic}"))
+    }
+
+    /// True if two brokers have responded, or the only one.
+    pub fn is_corroborated(&self) -> bool {
+        self.views().count() >= self.0.len().clamp(1, 2)
+    }
+
     /// The views of the brokers that have responded.
     pub fn views(&self) -> impl Iterator<Item = (&BrokerAddress, &SourceView)> {
         self.0.values().filter_map(|(broker, view)| Some((broker, view.as_ref().ok()?)))
@@ -63,6 +98,14 @@ impl SourceSurvey {
     fn unlisted_broker(&self, view: &SourceView) -> Option<(&BrokerAddress, i32)> {
         let unlisted = |other: &SourceView| view.brokers.keys().copied().find(|id| !other.brokers.contains_key(id));
         self.views().find_map(|(broker, other)| Some((broker, unlisted(other)?)))
+    }
+
+    fn larger_topic(&self, view: &SourceView, is_selected: impl Fn(&str) -> bool) -> Option<(&BrokerAddress, &String)> {
+        let size = |view: &SourceView, name: &str| Some(view.topics.get(name)?.as_ref().ok()?.partitions.len());
+        self.views().find_map(|(broker, other)| {
+            let is_larger = |name: &&String| size(other, name) > size(view, name) && is_selected(name);
+            Some((broker, other.topics.keys().find(is_larger)?))
+        })
     }
 
     fn newer_epoch(&self, name: &PartitionName, epoch: LeaderEpoch) -> Option<(&BrokerAddress, LeaderEpoch)> {
@@ -102,6 +145,25 @@ mod tests {
         };
         assert_eq!(newer(&[Some(1), Some(0), None]), None);
         assert_eq!(newer(&[Some(1), None, Some(4), Some(2)]), Some((2, 4)));
+    }
+
+    #[test]
+    fn a_topic_or_partition_that_the_view_lacks_is_found() {
+        let mut survey = survey(&[Some(1), Some(1)]);
+        assert!(survey.larger_topic(&view(1), |_| true).is_none());
+        assert_eq!(survey.larger_topic(&SourceView::default(), |_| true).unwrap().1, "orders");
+        assert!(survey.larger_topic(&SourceView::default(), |_| false).is_none());
+        let topics = &mut survey.0.get_mut(&1).unwrap().1.as_mut().unwrap().topics;
+        topics.get_mut("orders").unwrap().as_mut().unwrap().partitions.push((1, 0));
+        assert_eq!(survey.larger_topic(&view(1), |_| true).unwrap().0.address.port, 1);
+    }
+
+    #[test]
+    fn one_of_several_brokers_corroborates_nothing() {
+        assert!(survey(&[Some(1)]).is_corroborated());
+        assert!(survey(&[Some(1), None, Some(1)]).is_corroborated());
+        assert!(!survey(&[Some(1), None, None]).is_corroborated());
+        assert!(!survey(&[]).is_corroborated());
     }
 
     #[test]

@@ -5,7 +5,7 @@ from contextlib import closing, contextmanager
 from pathlib import Path
 from types import SimpleNamespace
 
-from mirror import Mirror, copy_of, site
+from mirror import QUIET, Mirror, copy_of, site
 from proxy import Proxy
 from side import Side
 
@@ -13,7 +13,7 @@ from harness.waiting import until
 
 
 @contextmanager
-def deposed_leader(work: Path) -> Iterator[Mirror]:
+def deposed_leader(work: Path, quiet_ms: int = 200) -> Iterator[Mirror]:
     """Yields a mirror that requests metadata from broker 1, which is isolated.
 
     Broker 1 and the copy have three records of `orders`. Broker 2 has replaced it as leader, and has seven.
@@ -25,8 +25,9 @@ def deposed_leader(work: Path) -> Iterator[Mirror]:
         address = proxy.forward_to(lambda: (controller.controller_host, controller.controller_port))
         isolated.cluster = controller.cluster = SimpleNamespace(dynamic=False, voters=f"2@{address}")
         controller.settings["advertised.listeners"] = f"PLAINTEXT://{controller.bootstrap},CONTROLLER://{address}"
+        target = site(work / "target", settings={QUIET: str(quiet_ms)})
         with (source, closing(Side([controller])) as side,
-              copy_of(side, site(work / "target"), f"bootstrap.servers={isolated.bootstrap}") as mirror):
+              copy_of(side, target, f"bootstrap.servers={isolated.bootstrap}") as mirror):
             side.create("orders", replicas=[[1, 2]])
             side.write("orders", 3)
             mirror.start()
@@ -58,6 +59,13 @@ def test_deposed_leader_cannot_complete_a_cutover(work: Path) -> None:
         assert [len(mirror.target.values(topic)) for topic in ("orders", "later")] == [7, 2]
 
 
+def test_cutover_leaves_a_deposed_leader_that_the_copy_has_overtaken(work: Path) -> None:
+    """The copy grows to seven records during the quiet time, while the deposed leader keeps reporting three."""
+    with deposed_leader(work, quiet_ms=3000) as mirror:
+        mirror.stop()
+        assert len(mirror.target.values("orders")) == 7
+
+
 def test_isolated_broker_lacks_a_new_topic(work: Path) -> None:
     """A topic that was created after the isolation began is not reported as deleted."""
     with deposed_leader(work) as mirror:
@@ -70,3 +78,20 @@ def test_isolated_broker_lacks_a_new_topic(work: Path) -> None:
         mirror.site.node().start()
         until("a topic that only broker 2 knows", lambda: "last" in mirror.target.topics())
         assert mirror.states()["later"] != "FAILED"
+
+
+def test_isolated_broker_has_the_predecessor_of_a_topic(work: Path) -> None:
+    """A topic that was recreated after the isolation began is not mistaken for a replacement of its own copy."""
+    with deposed_leader(work) as mirror:
+        mirror.define("--alter", f"bootstrap.servers={mirror.source.nodes[0].bootstrap}")
+        mirror.source.delete("orders")
+        mirror.await_failure("orders", "deleted")
+        mirror.target.delete("orders")
+        mirror.source.create("orders", replicas=[[2]])
+        until("the new copy", lambda: mirror.states().get("orders", "FAILED") != "FAILED")
+        mirror.define("--alter")
+        mirror.site.node().stop()
+        mirror.source.create("last", replicas=[[2]])
+        mirror.site.node().start()
+        until("a topic that only broker 2 knows", lambda: "last" in mirror.target.topics())
+        assert mirror.states()["orders"] != "FAILED"

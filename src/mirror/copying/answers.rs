@@ -253,7 +253,7 @@ impl<'a> AnswerRound<'a> {
             Ok(view) => view,
             Err(why) => return doubted.iter().for_each(|(asked, _)| self.shared.retry(asked.item, why.clone())),
         };
-        let survey = SourceSurvey::take(link, &view, &topics).await;
+        let survey = SourceSurvey::take(link, &view, Some(&topics)).await;
         for (asked, parting) in doubted {
             let item = asked.item;
             if let Err(why) = survey.check_epoch(link, &item.name(), item.source_epoch) {

@@ -20,7 +20,7 @@ use self::item::{CopyItem, CopyShared};
 use self::progress::PartitionCopy;
 use crate::link::{MirrorLink, OwnedTask};
 use crate::source::SourceView;
-use crate::survey::SourceSurvey;
+use crate::survey::IsolationCheck;
 use ottla_base::ids::LeaderEpoch;
 use ottla_base::sabotage;
 use ottla_client::BrokerAddress;
@@ -44,6 +44,7 @@ pub async fn run(link: Arc<MirrorLink>) {
     let mut copier =
         MirrorCopier { shared: CopyShared::new(link, local), view: Err(String::new()), fetchers: BTreeMap::new() };
     let (mut ask_at, shared) = (env.now(), copier.shared.clone());
+    let mut isolation = IsolationCheck::default();
     loop {
         let image = images.borrow_and_update().clone();
         shared.link.parts.partitions.reconciled_to(image.index.next_offset).await;
@@ -58,10 +59,9 @@ pub async fn run(link: Arc<MirrorLink>) {
             names.dedup();
             copier.view = SourceView::of(&shared.link, &shared.link.source, Some(&names)).await;
             let pause = if copier.view.is_ok() { shared.link.refresh_interval() } else { shared.link.settings.backoff };
-            let is_outdated = items.iter().any(|item| item.note.is_stopping()) && copier.is_view_outdated().await;
-            ask_at = env.now() + if is_outdated { shared.link.settings.backoff } else { pause };
+            ask_at = env.now() + pause;
         }
-        let is_idle = items.is_empty();
+        let (is_idle, is_stopping) = (items.is_empty(), items.iter().any(|item| item.note.is_stopping()));
         let (raises, are_all_led) = copier.assign(items);
         if !raises.is_empty()
             && let Err(why) = shared.link.change(MirrorChange::RaiseEpochs(raises)).await
@@ -70,6 +70,12 @@ pub async fn run(link: Arc<MirrorLink>) {
         }
         if !are_all_led {
             ask_at = ask_at.min(env.now() + shared.link.settings.backoff);
+        }
+        if is_stopping
+            && let Ok(view) = &copier.view
+            && isolation.run(&shared.link, view).await
+        {
+            ask_at = env.now();
         }
         env.sleep(LOOK_PAUSE).await;
         tokio::select! {
@@ -161,12 +167,6 @@ impl MirrorCopier {
             assigned.send_replace(Arc::new(items));
         }
         (raises, are_all_led)
-    }
-
-    /// Switches to another source broker if this one is isolated. A cutover would wait for the isolation to end.
-    async fn is_view_outdated(&self) -> bool {
-        let (link, Ok(view)) = (&self.shared.link, &self.view) else { return false };
-        SourceSurvey::take(link, view, &[]).await.check_brokers(link, view).is_err()
     }
 
     fn leader_of(&self, item: &CopyItem) -> Result<(BrokerAddress, LeaderEpoch), String> {

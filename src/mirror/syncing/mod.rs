@@ -30,6 +30,7 @@ use self::stop::DrainedStop;
 use self::topics::TopicAdopter;
 use crate::link::{MirrorLink, SyncStatus};
 use crate::source::SourceView;
+use crate::survey::IsolationCheck;
 use ottla_admin::mirrors::{FailbackPhase, MirrorNotice, MirrorState};
 use ottla_client::{KafkaClient, Visible};
 use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic};
@@ -55,6 +56,7 @@ pub async fn run(link: Arc<MirrorLink>) {
         users: users::UserCopier::default(),
         marks: CatchUpMarks::default(),
         stop: DrainedStop::default(),
+        isolation: IsolationCheck::default(),
         ordinary_at: None,
     };
     loop {
@@ -118,6 +120,7 @@ struct MirrorSyncer<'a> {
     users: users::UserCopier,
     marks: CatchUpMarks,
     stop: DrainedStop,
+    isolation: IsolationCheck,
     /// When a stop that waits next has to make way for an ordinary round.
     ordinary_at: Option<Instant>,
 }
@@ -151,7 +154,7 @@ impl MirrorSyncer<'_> {
         if goals.is_stopping {
             let due = *self.ordinary_at.get_or_insert(link.env().now() + link.refresh_interval().max(STOP_HEAD_START));
             waits_for = self.stop_if_drained(&view, goals).await.err();
-            if waits_for.is_none() || link.env().now() < due {
+            if waits_for.is_none() || self.isolation.run(link, &view).await || link.env().now() < due {
                 return waits_for;
             }
         } else {
@@ -199,7 +202,8 @@ impl MirrorSyncer<'_> {
         let copied = known_ends(&self.local, &stopping).await;
         self.stop.check(link, (&ends, &stable, &copied))?;
         stop::check_identity(link, &self.local, &copied).await?;
-        if goals.definition.state == MirrorState::Stopping {
+        let is_whole = goals.definition.state == MirrorState::Stopping;
+        if is_whole {
             // This stop speaks for all of the source.
             stop::watch(link, view).await;
             self.topics.forget_hidden();
@@ -208,7 +212,7 @@ impl MirrorSyncer<'_> {
         // Nothing may have changed at the source while the rest was copied.
         let view = SourceView::of(link, &link.source, None).await;
         let view = Notices::of(Area::Source).publish_result(link, view)?;
-        stop::check_view(link, &view, &stopping).await?;
+        stop::check_view(link, &view, &stopping, is_whole).await?;
         self.topics.follow(link, &view, &goals.definition).await?;
         let again = source_ends(link, &stop::partitions(link, false)?, Visible::Everything).await?;
         self.stop.check(link, (&again, &stable, &copied))?;

@@ -153,10 +153,17 @@ pub async fn check_identity(link: &MirrorLink, local: &KafkaClient, ends: &Parti
 }
 
 /// Fails unless the other source brokers confirm `view`. An outdated view would hide new records, partitions or topics.
-pub async fn check_view(link: &MirrorLink, view: &SourceView, stopping: &[PartitionName]) -> Result<(), MirrorNotice> {
+/// `is_whole` is true if the whole mirror stops.
+pub async fn check_view(
+    link: &MirrorLink,
+    view: &SourceView,
+    stopping: &[PartitionName],
+    is_whole: bool,
+) -> Result<(), MirrorNotice> {
     let topics = Vec::from_iter(BTreeSet::from_iter(stopping.iter().map(|name| name.topic.as_str())));
-    let survey = SourceSurvey::take(link, view, &topics).await;
+    let survey = SourceSurvey::take(link, view, (!is_whole).then_some(topics.as_slice())).await;
     survey.check_brokers(link, view).map_err(|why| Area::Source.error(None, why))?;
+    survey.check_partitions(link, view).map_err(|why| Area::Source.error(None, why))?;
     for (name, epoch) in stopping.iter().filter_map(|name| Some((name, view.epoch(name)?))) {
         let checked = survey.check_epoch(link, name, epoch);
         checked.map_err(|why| Area::Source.error(Some(&name.topic), format!("partition {}: {why}", name.partition)))?;

@@ -30,6 +30,7 @@ const DELETED: &str = "The topic was deleted at the source. Use --stop --force t
                        in this cluster too.";
 const REPLACED: &str = "The topic was deleted and recreated at the source. Use --stop --force to keep the copy of the \
                         old topic. To mirror the new topic instead, delete the copy.";
+const UNCONFIRMED: &str = "one source broker reports the topic as deleted, but the others have not confirmed this";
 
 /// What the last round has seen.
 #[derive(Default)]
@@ -145,13 +146,13 @@ impl TopicAdopter {
         };
         let before = std::mem::take(&mut self.missing);
         let view_of = |name: &str| if named.topics.contains_key(name) { &named } else { view };
-        let is_missing_again = |name: &str, note: &MirroredTopic| {
-            let error = view_of(name).original(name, note).err();
-            before.contains(name) && error == Some(ErrorCode::UnknownTopicOrPartition)
+        let is_gone = |name: &str, note: &MirroredTopic| match view_of(name).original(name, note) {
+            Err(ErrorCode::UnknownTopicOrPartition) => before.contains(name),
+            other => other.err() == Some(ErrorCode::InconsistentTopicId),
         };
-        let doubted = closed.iter().map(|(topic, note)| (&*topic.name, note));
-        let doubted = doubted.filter(|(name, note)| !note.is_orphan() && is_missing_again(name, note)).collect();
-        let unconfirmed = unconfirmed_deletions(link, &named, doubted).await;
+        let gone = closed.iter().map(|(topic, note)| (&*topic.name, note));
+        let gone = gone.filter(|(name, note)| !note.is_orphan() && is_gone(name, note)).collect();
+        let unconfirmed = unconfirmed_deletions(link, view, gone).await;
         for (topic, note) in &closed {
             let why = match view_of(&topic.name).original(&topic.name, note) {
                 // Without an ID, a topic that is back after its deletion is another one.
@@ -160,7 +161,7 @@ impl TopicAdopter {
                 Err(ErrorCode::InconsistentTopicId) => Some(REPLACED),
                 Err(ErrorCode::UnknownTopicOrPartition) => {
                     self.missing.insert(topic.name.to_string());
-                    if !before.contains(&*topic.name) || unconfirmed.contains(&*topic.name) {
+                    if !before.contains(&*topic.name) {
                         continue;
                     }
                     Some(DELETED)
@@ -173,7 +174,9 @@ impl TopicAdopter {
                     continue;
                 }
             };
-            if note.failures.get(&WHOLE_TOPIC).map(|failure| failure.why.as_str()) != why {
+            if unconfirmed.contains(&*topic.name) {
+                notices.fail(Some(&topic.name), UNCONFIRMED.to_owned());
+            } else if note.failures.get(&WHOLE_TOPIC).map(|failure| failure.why.as_str()) != why {
                 why.inspect(|why| tracing::error!(mirror = link.name, topic = %topic.name, "mirroring failed: {why}"));
                 let failure = why.map(|why| MirrorFailure { cure: MirrorCure::Retry, at: -1, why: why.to_owned() });
                 link.change(MirrorChange::Fail { topic: note.id, failures: [(WHOLE_TOPIC, failure)].into() }).await?;
@@ -190,8 +193,8 @@ async fn unconfirmed_deletions<'a>(
     mut missing: BTreeMap<&'a str, &MirroredTopic>,
 ) -> BTreeSet<&'a str> {
     if !missing.is_empty() {
-        let survey = SourceSurvey::take(link, view, &Vec::from_iter(missing.keys().copied())).await;
-        if survey.check_brokers(link, view).is_ok() {
+        let survey = SourceSurvey::take(link, view, Some(&Vec::from_iter(missing.keys().copied()))).await;
+        if survey.check_brokers(link, view).is_ok() && survey.is_corroborated() {
             missing.retain(|name, note| survey.views().any(|(_, other)| other.original(name, note).is_ok()));
         }
     }
