@@ -28,7 +28,8 @@ fuzz_target!(|data: &[u8]| {
     let shape = schema::request(api.key, version).expect("every row has shapes");
     if let Ok(taken) = guard::walk(shape, &body) {
         let behind = body.len() - taken;
-        let is_bridged = bridge::via(api.key, version) != version;
+        // The bridge also rewrites some versions that it does not convert, to remove private tags.
+        let is_bridged = bridge::request(api.key, version, body.clone()).is_ok_and(|it| it.as_ptr() != body.as_ptr());
         let is_in_utf8 = matches!(text::in_utf8(shape, &body), Ok(None));
         let left = api.decodes(version, body);
         // A body that was written anew has nothing behind it.
