@@ -38,6 +38,15 @@ def deposed_leader(work: Path, quiet_ms: int = 200) -> Iterator[Mirror]:
             yield mirror
 
 
+def restart_on_isolated_broker(mirror: Mirror) -> None:
+    """Restarts the mirror with broker 1 as its bootstrap server, and waits until it has switched to broker 2."""
+    mirror.define("--alter")
+    mirror.site.node().stop()
+    mirror.source.create("last", replicas=[[2]])
+    mirror.site.node().start()
+    until("a topic that only broker 2 knows", lambda: "last" in mirror.target.topics())
+
+
 def test_deposed_leader_lacks_copied_records(work: Path) -> None:
     """The source has lost nothing, so the mirror finds the current leader and continues."""
     with deposed_leader(work) as mirror:
@@ -72,11 +81,7 @@ def test_isolated_broker_lacks_a_new_topic(work: Path) -> None:
         mirror.define("--alter", f"bootstrap.servers={mirror.source.nodes[0].bootstrap}")
         mirror.source.create("later", replicas=[[2]])
         until("the new topic", lambda: "later" in mirror.target.topics())
-        mirror.define("--alter")
-        mirror.site.node().stop()
-        mirror.source.create("last", replicas=[[2]])
-        mirror.site.node().start()
-        until("a topic that only broker 2 knows", lambda: "last" in mirror.target.topics())
+        restart_on_isolated_broker(mirror)
         assert mirror.states()["later"] != "FAILED"
 
 
@@ -89,9 +94,5 @@ def test_isolated_broker_has_the_predecessor_of_a_topic(work: Path) -> None:
         mirror.target.delete("orders")
         mirror.source.create("orders", replicas=[[2]])
         until("the new copy", lambda: mirror.states().get("orders", "FAILED") != "FAILED")
-        mirror.define("--alter")
-        mirror.site.node().stop()
-        mirror.source.create("last", replicas=[[2]])
-        mirror.site.node().start()
-        until("a topic that only broker 2 knows", lambda: "last" in mirror.target.topics())
+        restart_on_isolated_broker(mirror)
         assert mirror.states()["orders"] != "FAILED"
