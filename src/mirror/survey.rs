@@ -11,7 +11,7 @@ use tokio::time::Instant;
 
 use crate::link::MirrorLink;
 use crate::source::SourceView;
-use ottla_base::ids::{LeaderEpoch, internal_topics};
+use ottla_base::ids::LeaderEpoch;
 use ottla_client::{BrokerAddress, PartitionName, prefer_broker};
 
 /// How long a survey waits for the slowest broker, including the connection and the authentication.
@@ -76,13 +76,17 @@ impl SourceSurvey {
         })
     }
 
-    /// Fails if a broker knows a selected topic, or partitions of one, that `view` lacks. That broker becomes the
-    /// source of metadata.
-    pub fn check_partitions(&self, link: &MirrorLink, view: &SourceView) -> Result<(), String> {
-        let is_selected = |name: &str| !internal_topics::is_internal(name) && link.settings.topics.has(name);
-        let Some((broker, topic)) = self.larger_topic(view, is_selected) else { return Ok(()) };
-        prefer_broker(&link.source, broker.clone());
-        Err(format!("the source's brokers disagree on the partitions of topic {topic}"))
+    /// Fails if a broker knows a selected topic, or partitions of one, that `view` lacks. The link does not switch to
+    /// that broker, because it may be the outdated one and have missed a deletion.
+    pub fn check_partitions(&self, view: &SourceView, is_selected: impl Fn(&str) -> bool) -> Result<(), String> {
+        let size = |view: &SourceView, name: &str| Some(view.topics.get(name)?.as_ref().ok()?.partitions.len());
+        let larger = self.0.iter().find_map(|(id, (_, other))| {
+            let other = other.as_ref().ok()?;
+            let is_larger = |name: &&String| size(other, name) > size(view, name) && is_selected(name);
+            Some((id, other.topics.keys().find(is_larger)?))
+        });
+        let Some((id, topic)) = larger else { return Ok(()) };
+        Err(format!("source broker {id} lists partitions of topic {topic} that another source broker does not"))
     }
 
     /// True if two brokers have responded, or the only one.
@@ -98,14 +102,6 @@ impl SourceSurvey {
     fn unlisted_broker(&self, view: &SourceView) -> Option<(&BrokerAddress, i32)> {
         let unlisted = |other: &SourceView| view.brokers.keys().copied().find(|id| !other.brokers.contains_key(id));
         self.views().find_map(|(broker, other)| Some((broker, unlisted(other)?)))
-    }
-
-    fn larger_topic(&self, view: &SourceView, is_selected: impl Fn(&str) -> bool) -> Option<(&BrokerAddress, &String)> {
-        let size = |view: &SourceView, name: &str| Some(view.topics.get(name)?.as_ref().ok()?.partitions.len());
-        self.views().find_map(|(broker, other)| {
-            let is_larger = |name: &&String| size(other, name) > size(view, name) && is_selected(name);
-            Some((broker, other.topics.keys().find(is_larger)?))
-        })
     }
 
     fn newer_epoch(&self, name: &PartitionName, epoch: LeaderEpoch) -> Option<(&BrokerAddress, LeaderEpoch)> {
@@ -150,12 +146,12 @@ mod tests {
     #[test]
     fn a_topic_or_partition_that_the_view_lacks_is_found() {
         let mut survey = survey(&[Some(1), Some(1)]);
-        assert!(survey.larger_topic(&view(1), |_| true).is_none());
-        assert_eq!(survey.larger_topic(&SourceView::default(), |_| true).unwrap().1, "orders");
-        assert!(survey.larger_topic(&SourceView::default(), |_| false).is_none());
+        assert_eq!(survey.check_partitions(&view(1), |_| true), Ok(()));
+        assert!(survey.check_partitions(&SourceView::default(), |_| true).unwrap_err().contains("topic orders"));
+        assert_eq!(survey.check_partitions(&SourceView::default(), |_| false), Ok(()));
         let topics = &mut survey.0.get_mut(&1).unwrap().1.as_mut().unwrap().topics;
         topics.get_mut("orders").unwrap().as_mut().unwrap().partitions.push((1, 0));
-        assert_eq!(survey.larger_topic(&view(1), |_| true).unwrap().0.address.port, 1);
+        assert!(survey.check_partitions(&view(1), |_| true).unwrap_err().contains("broker 1 lists"));
     }
 
     #[test]

@@ -13,11 +13,8 @@ from harness.waiting import until
 
 
 @contextmanager
-def deposed_leader(work: Path, quiet_ms: int = 200) -> Iterator[Mirror]:
-    """Yields a mirror that requests metadata from broker 1, which is isolated.
-
-    Broker 1 and the copy have three records of `orders`. Broker 2 has replaced it as leader, and has seven.
-    """
+def isolated_broker(work: Path, replicas: list[int], quiet_ms: int = 200) -> Iterator[Mirror]:
+    """Yields a mirror that has copied three records of `orders`, and requests metadata from the isolated broker 1."""
     source = site(work / "source", 2, {"min.insync.replicas": "1"})
     isolated, controller = source.nodes
     isolated.settings["process.roles"] = "broker"
@@ -28,14 +25,22 @@ def deposed_leader(work: Path, quiet_ms: int = 200) -> Iterator[Mirror]:
         target = site(work / "target", settings={QUIET: str(quiet_ms)})
         with (source, closing(Side([controller])) as side,
               copy_of(side, target, f"bootstrap.servers={isolated.bootstrap}") as mirror):
-            side.create("orders", replicas=[[1, 2]])
+            side.create("orders", replicas=[replicas])
             side.write("orders", 3)
             mirror.start()
             mirror.await_level("orders")
             proxy.hold(lambda _: True)
-            until("broker 2 to lead", lambda: side.layout("orders")[0]["leader_id"] == 2)
-            side.write("orders", 4)
+            until("broker 1 to be fenced", lambda: len(side.speaker().call("Metadata", 1, topics=[])["brokers"]) == 1)
             yield mirror
+
+
+@contextmanager
+def deposed_leader(work: Path, quiet_ms: int = 200) -> Iterator[Mirror]:
+    """As `isolated_broker`, but broker 2 has replaced broker 1 as the leader of `orders`, and has seven records."""
+    with isolated_broker(work, [1, 2], quiet_ms) as mirror:
+        until("broker 2 to lead", lambda: mirror.source.layout("orders")[0]["leader_id"] == 2)
+        mirror.source.write("orders", 4)
+        yield mirror
 
 
 def restart_on_isolated_broker(mirror: Mirror) -> None:
@@ -73,6 +78,18 @@ def test_cutover_leaves_a_deposed_leader_that_the_copy_has_overtaken(work: Path)
     with deposed_leader(work, quiet_ms=3000) as mirror:
         mirror.stop()
         assert len(mirror.target.values("orders")) == 7
+
+
+def test_cutover_needs_a_second_broker(work: Path) -> None:
+    """The isolated broker has the only replica of `orders`. The broker that knows another topic is unavailable."""
+    with isolated_broker(work, [1]) as mirror:
+        mirror.source.create("later", replicas=[[2]])
+        mirror.source.write("later", 2)
+        unavailable = mirror.source.nodes[0]
+        unavailable.kill()
+        mirror.begin_stop()
+        mirror.await_obstacle(unavailable.bootstrap)
+        assert mirror.states() == {"orders": "STOPPING"}
 
 
 def test_isolated_broker_lacks_a_new_topic(work: Path) -> None:

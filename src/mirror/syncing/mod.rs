@@ -212,7 +212,7 @@ impl MirrorSyncer<'_> {
         // Nothing may have changed at the source while the rest was copied.
         let view = SourceView::of(link, &link.source, None).await;
         let view = Notices::of(Area::Source).publish_result(link, view)?;
-        stop::check_view(link, &view, &stopping, is_whole).await?;
+        stop::check_view(link, &view, &stopping, &goals.definition).await?;
         self.topics.follow(link, &view, &goals.definition).await?;
         let again = source_ends(link, &stop::partitions(link, false)?, Visible::Everything).await?;
         self.stop.check(link, (&again, &stable, &copied))?;

@@ -9,20 +9,22 @@ use tokio::time::Instant;
 use super::ends::{PartitionEnds, known_ends, partitions_of};
 use super::groups::GroupCopier;
 use super::notices::Area;
+use super::topics::topic_filter;
 use crate::identity::check_last_batches;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
 use crate::survey::SourceSurvey;
-use ottla_admin::mirrors::MirrorNotice;
+use ottla_admin::mirrors::{MirrorNotice, MirrorState};
 use ottla_admin::standby::{Takeover, TakeoverInquiry};
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::sabotage;
 use ottla_client::{Destination, KafkaClient, PartitionName, is_retriable};
 use ottla_config::queues::{DELAY_TARGET, delay_target};
-use ottla_metadata::{ClusterImage, Failback, MirrorChange, MirroredTopic, ResourceKind};
+use ottla_metadata::{ClusterImage, Failback, MirrorChange, MirrorDefinition, MirroredTopic, ResourceKind};
 
 /// A stop watches at most this many of the partitions that are still being copied.
 const WATCHED_MAX: usize = 64;
+const UNCORROBORATED: &str = "cannot confirm the source's metadata because no second source broker is available";
 const WATCH_INTERVAL: Duration = Duration::from_millis(50);
 
 /// A stop that waits for its source.
@@ -153,23 +155,27 @@ pub async fn check_identity(link: &MirrorLink, local: &KafkaClient, ends: &Parti
 }
 
 /// Fails unless the other source brokers confirm `view`. An outdated view would hide new records, partitions or topics.
-/// `is_whole` is true if the whole mirror stops.
 pub async fn check_view(
     link: &MirrorLink,
     view: &SourceView,
     stopping: &[PartitionName],
-    is_whole: bool,
+    definition: &MirrorDefinition,
 ) -> Result<(), MirrorNotice> {
+    let (is_whole, is_chosen) = (definition.state == MirrorState::Stopping, topic_filter(link, definition));
     let topics = Vec::from_iter(BTreeSet::from_iter(stopping.iter().map(|name| name.topic.as_str())));
     let survey = SourceSurvey::take(link, view, (!is_whole).then_some(topics.as_slice())).await;
     survey.check_brokers(link, view).map_err(|why| Area::Source.error(None, why))?;
-    survey.check_partitions(link, view).map_err(|why| Area::Source.error(None, why))?;
     for (name, epoch) in stopping.iter().filter_map(|name| Some((name, view.epoch(name)?))) {
         let checked = survey.check_epoch(link, name, epoch);
         checked.map_err(|why| Area::Source.error(Some(&name.topic), format!("partition {}: {why}", name.partition)))?;
     }
+    let is_selected = |name: &str| topics.binary_search(&name).is_ok() || is_chosen(name);
+    survey.check_partitions(view, is_selected).map_err(|why| Area::Source.error(None, why))?;
     for topic in topics {
         survey.check_replicas(view, topic).map_err(|why| Area::Source.error(Some(topic), why))?;
+    }
+    if !survey.is_corroborated() {
+        return Err(Area::Source.error(None, UNCORROBORATED));
     }
     Ok(())
 }

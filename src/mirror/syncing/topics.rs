@@ -57,12 +57,7 @@ impl TopicAdopter {
             (original.partitions.len() > topic.partitions.len()).then(told)
         });
         let mut adopted: Vec<SourceTopic> = grown.collect();
-        let started: Vec<_> = definition.started.iter().filter_map(|it| NameChoice::of_topics(it).ok()).collect();
-        let is_chosen = |name: &str| {
-            !internal_topics::is_internal(name)
-                && link.settings.topics.has(name)
-                && started.iter().any(|it| it.has(name))
-        };
+        let is_chosen = topic_filter(link, definition);
         let new = new_topics(link, &image, (view, definition), &is_chosen, &mut notices);
         for name in self.hidden(link, view, &is_chosen).await {
             notices.fail(
@@ -183,6 +178,14 @@ impl TopicAdopter {
             }
         }
         Ok(())
+    }
+}
+
+/// Returns a predicate that is true for the names of the source topics to mirror.
+pub fn topic_filter(link: &MirrorLink, definition: &MirrorDefinition) -> impl Fn(&str) -> bool {
+    let started: Vec<_> = definition.started.iter().filter_map(|it| NameChoice::of_topics(it).ok()).collect();
+    move |name| {
+        !internal_topics::is_internal(name) && link.settings.topics.has(name) && started.iter().any(|it| it.has(name))
     }
 }
 
