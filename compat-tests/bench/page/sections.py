@@ -114,7 +114,9 @@ SECTIONS = [
         Line("busy-20000000.written", "Bytes written per byte produced")]),
     Section("memory", "Many consumers catching up", "memory", """
         Each consumer reads 50 partitions, with the fetch sizes of the Java client. Each case runs once, directly after
-        a restart, so Kafka's JVM is not warmed up. Kafka reads from the page cache, and Ottla from disk.
+        a restart, so Kafka's JVM is not warmed up. Kafka reads from the page cache, and Ottla from disk. With 500
+        consumers, Ottla reduces each response to 256 KiB or less to [save memory](operate/sizing.md), so the consumers
+        need many more requests.
 
         By default, Ottla enlarges its caches while the machine has free memory. The rows without a limit disable that
         (`ottla.idle.memory.percent=0`), because Kafka's page cache is not counted either. The other rows set

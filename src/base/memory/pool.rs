@@ -16,6 +16,8 @@ use tokio::sync::oneshot;
 const SHARE_BYTES_MAX: usize = 8 << 20;
 /// The responses under way share this much even in a larger pool. The rest is for slow clients and large batches.
 const SHARED_BYTES_MAX: usize = 32 << 20;
+/// Holds a whole block of sorted batches. Smaller responses cause each block to be read from disk more than once.
+const SHARE_BYTES_EFFICIENT: usize = 256 << 10;
 /// A socket buffers this much, so a client that reads slowly holds no memory with a response of this size.
 const SHARE_BYTES_MIN: usize = 128 << 10;
 /// Reservations up to this size never wait.
@@ -205,6 +207,8 @@ impl PoolState {
             return None;
         }
         let share = (self.size / 2).min(SHARED_BYTES_MAX) / (self.holders + self.waiting.len() + 1);
+        // The last eighth is kept for the smallest shares, which stalled clients cannot hold on to.
+        let share = if free > self.size / 8 { share.max(SHARE_BYTES_EFFICIENT) } else { share };
         let bytes = share.min(SHARE_BYTES_MAX).max(wish.preferred).min(free / 2).clamp(needed, wish.most);
         self.large_batch_bytes -= self.large_batch_bytes.div_ceil(256);
         self.change(0, bytes);
@@ -240,6 +244,14 @@ mod tests {
         drop(held);
         assert_eq!(pool.used(), 0);
         assert_eq!(pool.try_reserve(6 * MIB, 50 * MIB).map(|large| large.bytes()), Some(12 * MIB));
+    }
+
+    #[test]
+    fn shares_hold_a_whole_block_until_an_eighth_is_left() {
+        let held = fill(&ResponsePool::new(128 * MIB));
+        let smaller = held.iter().map(Reservation::bytes).filter(|bytes| *bytes < SHARE_BYTES_EFFICIENT);
+        let smaller_bytes: usize = smaller.sum();
+        assert!((15 * MIB..=16 * MIB).contains(&smaller_bytes), "{smaller_bytes}");
     }
 
     #[test]

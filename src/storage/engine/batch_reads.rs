@@ -182,9 +182,9 @@ impl BatchRead<'_, '_> {
     fn may_end(&self, bytes: u64, begin: Option<ValuePlace>, next: &BatchSource) -> bool {
         let Some(fetch) = self.fetch else { return false };
         match (wanted(next), begin) {
-            // The next fetch would read the same block again.
+            // The next fetch would read the same block again. A short response pays off if that fetch holds the block.
             (Some(WantedPlace { layout: Layout::Sorted, .. }), _) => {
-                bytes + next.bytes() > fetch.bytes && 2 * bytes >= fetch.bytes
+                bytes + next.bytes() > fetch.bytes && (2 * bytes >= fetch.bytes || next.bytes() <= fetch.bytes)
             }
             (Some(WantedPlace { place, .. }), Some(begin)) if bytes >= STEP_BYTES_MIN => {
                 let file_bytes = self.store.options.value_file_bytes_max;

@@ -92,3 +92,20 @@ async fn a_fetch_of_scattered_batches_ends_after_a_bounded_number_of_reads() {
     assert_eq!(count, 128);
     rig.check_batches(0, 0..150, 10);
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_fetch_ends_early_before_a_block_that_the_next_fetch_can_hold() {
+    let rig = Rig::new();
+    rig.append(0..5, 0..100, 9000).await;
+    rig.wait(100).await;
+    let blocks = rig.blocks(0);
+    let (last, block_bytes) = (blocks[0].last as i64, blocks[1].place.length as usize);
+    let batches_read = |bytes_max: usize| {
+        let (range, mut count) = ((keys::batch(0, 0), keys::batches_end(0)), 0);
+        let mut visit = |_: &[u8], _: Bytes| (count += 1, true).1;
+        rig.engine.batches_from_floor(range, keys::batch(0, last), bytes_max, &mut visit).unwrap();
+        count
+    };
+    assert_eq!(batches_read(block_bytes), 1);
+    assert!(batches_read(block_bytes - 1) > 1);
+}
