@@ -4,7 +4,7 @@ import json
 
 import pytest
 from bench.page import publishing, text
-from bench.page.sections import Line
+from bench.page.sections import SECTIONS, Line
 
 SAVED: text.Measured = json.loads(publishing.RESULTS.read_text())
 
@@ -54,3 +54,12 @@ def test_results_of_different_builds_or_machines_are_not_mixed() -> None:
 def test_a_missing_benchmark_is_an_error() -> None:
     with pytest.raises(RuntimeError, match="no result for `scripts/bench start`"):
         publishing.documents({**SAVED, "runs": {}})
+
+
+@pytest.mark.parametrize(("rate", "median_ms", "words"), [(16, 8, "hypervisor"), (16, 1900, "Kafka had a backlog"),
+                                                          (10, 1900, "Kafka did not sustain")])
+def test_queued_latency_has_a_caveat(rate: float, median_ms: float, words: str) -> None:
+    section = next(section for section in SECTIONS if section.name == "three-nodes")
+    samples = {f"{section.sweep}.mb_per_s": {"kafka": [rate]}, f"{section.sweep}.p50_ms": {"kafka": [median_ms]}}
+    run = text.Run(arguments="", date="", stolen_percent=0, remarks=[], samples=samples)
+    assert words in text.caveats(section, run)[0]

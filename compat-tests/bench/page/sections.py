@@ -108,14 +108,15 @@ SECTIONS = [
         Producers send 16 KB batches to 500 partitions in turn, at 20 MB/s. Meanwhile, batches older than two minutes
         are read from disk, one partition at a time. Ottla writes most batches twice, first to a shared log and then
         grouped by partition, so that these reads are sequential. Both brokers are written to at the same time. Ottla
-        is read first and then stopped, so Kafka is read on a less busy machine.""", [
+        is read first and then stopped, so Kafka is read on a less busy machine. A round takes only a few seconds, and
+        the winner differs between runs.""", [
         Line("busy-20000000.mb_per_s", "Read throughput", "MB/s"),
         Line("busy-20000000.disk_reads", "Disk reads per MB"),
         Line("busy-20000000.written", "Bytes written per byte produced")]),
     Section("memory", "Many consumers catching up", "memory", """
         Each consumer reads 50 partitions, with the fetch sizes of the Java client. Each case runs once, directly after
         a restart, so Kafka's JVM is not warmed up. Kafka reads from the page cache, and Ottla from disk. With 500
-        consumers, Ottla reduces each response to 256 KiB or less to [save memory](operate/sizing.md), so the consumers
+        consumers, Ottla reduces responses to as little as 128 KiB to [save memory](operate/sizing.md), so the consumers
         need many more requests.
 
         By default, Ottla enlarges its caches while the machine has free memory. The rows without a limit disable that

@@ -16,6 +16,8 @@ from bench.sustained import SATURATED_BELOW, STEP_S
 WIDTH = 120
 # Neither broker is called better if the larger median is less than this multiple of the smaller one.
 TIE_BELOW = 1.05
+# A higher median latency means that most requests waited behind earlier ones.
+BACKLOG_MS = 1000
 OVERLAP = ", but the ranges overlap"
 BROKERS = {"ottla": "Ottla", "kafka": "Kafka", "kafka-sync": "Kafka with fsync"}
 HEADLINES = "| | Ottla | Kafka | Better |\n|---|---|---|---|\n"
@@ -62,8 +64,7 @@ def readme(text: str, measured: Measured) -> str:
         for line in (line for line in section.lines if line.headline):
             values = [f"{figure(statistics.median(run['samples'][line.measure][name]))} {line.unit}".strip()
                       for name in ("ottla", "kafka")]
-            winner = better(line, run, section.peer).removesuffix(OVERLAP)
-            rows.append(f"| {' | '.join([line.headline, *values, winner])} |\n")
+            rows.append(f"| {' | '.join([line.headline, *values, better(line, run, section.peer)])} |\n")
     before, found, rest = text.partition(HEADLINES)
     if not found:
         raise RuntimeError(f"README.md has no table that starts with {HEADLINES.splitlines()[0]}")
@@ -94,8 +95,12 @@ def caveats(section: Section, run: Run) -> list[str]:
     """Sentences about what has distorted the figures."""
     rates = run["samples"].get(f"{section.sweep}.mb_per_s", {})
     behind = [name for name, (rate,) in rates.items() if rate < SATURATED_BELOW * section.offered_mb_per_s]
+    medians = run["samples"].get(f"{section.sweep}.p50_ms", {})
+    queued = [name for name, (median,) in medians.items() if median > BACKLOG_MS and name not in behind]
     return [*(f"{BROKERS[name]} did not sustain the rate, so its latency is mostly time in the client's queue."
               for name in behind),
+            *(f"{BROKERS[name]} had a backlog, so its latency is mostly time in the client's queue. The sweep below "
+              "measures the same rate again." for name in queued),
             f"The hypervisor withheld {run['stolen_percent']:.1f} % of the machine's CPU time during this benchmark.",
             *(f"The benchmark reported: `{remark}`." for remark in run["remarks"])]
 
