@@ -207,7 +207,7 @@ impl PoolState {
             return None;
         }
         let share = (self.size / 2).min(SHARED_BYTES_MAX) / (self.holders + self.waiting.len() + 1);
-        // The last eighth is kept for the smallest shares, which stalled clients cannot hold on to.
+        // Not from the last eighth, because a stalled client holds on to a share that its socket cannot buffer.
         let share = if free > self.size / 8 { share.max(SHARE_BYTES_EFFICIENT) } else { share };
         let bytes = share.min(SHARE_BYTES_MAX).max(wish.preferred).min(free / 2).clamp(needed, wish.most);
         self.large_batch_bytes -= self.large_batch_bytes.div_ceil(256);
@@ -248,7 +248,9 @@ mod tests {
 
     #[test]
     fn shares_hold_a_whole_block_until_an_eighth_is_left() {
-        let held = fill(&ResponsePool::new(128 * MIB));
+        let pool = ResponsePool::new(128 * MIB);
+        let _other_consumers: Vec<_> = (0..500).map(|_| pool.try_reserve(1, 100)).collect();
+        let held = fill(&pool);
         let smaller = held.iter().map(Reservation::bytes).filter(|bytes| *bytes < SHARE_BYTES_EFFICIENT);
         let smaller_bytes: usize = smaller.sum();
         assert!((15 * MIB..=16 * MIB).contains(&smaller_bytes), "{smaller_bytes}");
