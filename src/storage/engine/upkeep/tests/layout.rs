@@ -96,9 +96,10 @@ async fn a_fetch_of_scattered_batches_ends_after_a_bounded_number_of_reads() {
 #[tokio::test(start_paused = true)]
 async fn a_fetch_ends_early_before_a_block_that_the_next_fetch_can_hold() {
     let rig = Rig::new();
-    rig.append(0..5, 0..100, 9000).await;
+    rig.append(0..20, 0..400, 900).await;
     rig.wait(100).await;
     let blocks = rig.blocks(0);
+    assert!(blocks[..2].iter().all(|block| block.place.file & SEALED != 0), "{blocks:?}");
     let (last, block_bytes) = (blocks[0].last as i64, blocks[1].place.length as usize);
     let batches_read = |bytes_max: usize| {
         let (range, mut count) = ((keys::batch(0, 0), keys::batches_end(0)), 0);
