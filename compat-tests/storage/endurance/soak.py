@@ -40,7 +40,9 @@ from harness.web import Site
 # How long records are kept, and the pauses between restarts and samples. A shorter run shortens them alike.
 FULL_LENGTH_S, LIFE_S, RESTART_S, SAMPLE_S = 1800, 180, 300, 30
 FLAT = {"memory": Allowance("MB", MEDIAN, 1.1, 8), "descriptors": Allowance("descriptors", MEDIAN, 1.05, 5),
-        "metadata": Allowance("MB", MEDIAN, 1.1, 0.25), "disk": Allowance("MB", MEDIAN, 1.1, 15),
+        # The store keeps up to 0.35 MB of metadata log, depending on when it was last compacted. Snapshots and
+        # compactions have almost the same period here, so the amount can stay high or low for a whole third of the run.
+        "metadata": Allowance("MB", MEDIAN, 1.1, 0.5), "disk": Allowance("MB", MEDIAN, 1.1, 15),
         "tier-objects": Allowance("objects", MEDIAN, 1.2, 20), "p99": Allowance("ms", LOWER_QUARTILE, 1.5, 2),
         "retirement": Allowance("s", LOWER_QUARTILE, 1.25, 5)}
 # In a run of full length, each kind of background work must be seen so often, and so often in the last third.
