@@ -73,6 +73,8 @@ struct CachedPages {
     /// The current capacity in pages, and the limit to which it may grow.
     bound: usize,
     bound_max: usize,
+    /// A read has found the cache at its bound since the last call of [`ReadCache::fit`].
+    was_full: bool,
     /// The file and the page number of recently evicted ranges: oldest first, and as a set.
     evicted: VecDeque<PageKey>,
     is_evicted: BTreeSet<PageKey>,
@@ -193,7 +195,9 @@ impl ReadCache {
     /// a cache's current size in bytes to the size that it may have.
     pub(super) fn fit(&self, allowed: &dyn Fn(usize) -> usize) {
         let (held, least) = (self.pages.pool.shared(), self.pages_min);
-        let bound_max = if held < least.max(1) { least } else { least.max(allowed(held * LARGE_PAGE) / LARGE_PAGE) };
+        // A cache that is too small is rarely full at a given instant: it has evicted pages for the reads under way.
+        let is_full = std::mem::take(&mut self.pages.cached.lock().was_full) || held >= least;
+        let bound_max = if is_full && least > 0 { least.max(allowed(held * LARGE_PAGE) / LARGE_PAGE) } else { least };
         let mut cached = self.pages.cached.lock();
         cached.unread = if cached.clock == cached.clock_then { cached.unread.saturating_add(1) } else { 0 };
         let is_unread = cached.unread >= UNREAD_MAX;
@@ -222,6 +226,7 @@ impl SharedPages {
                 (cached.bound, cached.wasted) = (cached.bound + 1, 0);
             }
             while self.pool.shared() + cached.reading.len() >= cached.bound {
+                cached.was_full = true;
                 if !cached.evict() {
                     return Ok(false);
                 }
@@ -343,6 +348,21 @@ mod tests {
         assert_eq!(held(), 2);
         (0..UNREAD_MAX).for_each(|_| cache.fit(&|_| 0));
         assert_eq!(held(), 0);
+    }
+
+    #[test]
+    fn it_grows_if_it_was_full_at_any_time_since_the_last_fit() {
+        let (file, cache) = (file_of(4), ReadCache::new(None, 2 * LARGE_PAGE));
+        let load = |index| cache.load(&page(&file, index)).unwrap();
+        let responses = [0, 1].map(|index| load(index).then(|| cache.find(1, index * PAGE..index * PAGE + 1)));
+        assert!(!load(2));
+        drop(responses);
+        assert_eq!(cache.bytes(), 0);
+        cache.fit(&|_| 8 * LARGE_PAGE);
+        assert!((0..4).all(load));
+        assert_eq!(cache.bytes(), 4 * LARGE_PAGE);
+        cache.empty();
+        cache.fit(&|_| panic!("the cache has not been full again"));
     }
 
     #[test]
