@@ -325,7 +325,7 @@ impl PartitionLog {
         // Chunks stay contiguous even if the leader's compaction left a gap before this batch.
         let span = (header.base_offset.min(self.state.log_end), header.next_offset());
         let stored = envelope::store(key, self.state.id, &batch);
-        if key.is_none() {
+        if key.is_none() && !envelope::stays_plain(&batch) {
             self.note_plain(write);
         }
         self.extend_chunk(span, stored.len() as u64, timestamp, chunk_ms_max, write);

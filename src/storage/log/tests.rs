@@ -5,6 +5,7 @@ use std::sync::Arc;
 use super::*;
 use crate::engine::{Engine, EngineOptions, MemoryDisk};
 use crate::reserve::Reserve;
+use crate::rewrite_progress::RewriteGoal;
 use crate::tail::TailCache;
 use ottla_base::env::Env;
 use ottla_records::BatchBuilder;
@@ -169,4 +170,15 @@ async fn a_repeated_marker_is_not_written_again() {
     let late = TransactionMarker { producer_epoch: 0, ..marker };
     assert_eq!(rig.log.append_marker(&late, (0, 0, 0), 0, |_| {}), Err(ErrorCode::InvalidProducerEpoch));
     assert_eq!(rig.log.log_end(), 2);
+}
+
+#[tokio::test]
+async fn a_marker_leaves_a_log_fully_encrypted_and_a_plaintext_record_does_not() {
+    let mut rig = Rig::new();
+    rig.log.aim_at(RewriteGoal { is_encrypted: true, ..rig.log.rewritten().reached }).unwrap();
+    rig.end(1, true).await;
+    let mut rig = rig.reopen();
+    assert!(rig.log.rewritten().is_wholly_encrypted);
+    rig.data(None).await;
+    assert!(!rig.log.rewritten().is_wholly_encrypted);
 }
