@@ -22,8 +22,10 @@ pub const LEVEL_TIER_INDEXES: i16 = 4;
 pub const LEVEL_TOPIC_POLICIES: i16 = 5;
 /// Delay topics, and the back-off of share groups. No stored format changes.
 pub const LEVEL_QUEUES: i16 = 6;
+/// One metadata record can raise a leader epoch by any amount.
+pub const LEVEL_EPOCH_JUMPS: i16 = 7;
 /// The highest level that this binary supports. New clusters start at it.
-pub const LATEST_LEVEL: i16 = LEVEL_QUEUES;
+pub const LATEST_LEVEL: i16 = LEVEL_EPOCH_JUMPS;
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
 

@@ -5,9 +5,11 @@
 use crate::fields::{FieldReader, FieldWriter, MalformedMetadata};
 use crate::record::MetadataRecord;
 use crate::tier::IndexRecord;
+use ottla_base::ids::{LeaderEpoch, PartitionIndex, TopicId};
 
 const TIER_INDEX: u8 = 21;
 const JOB_ARCHIVED: u8 = 22;
+const EPOCH_JUMP: u8 = 23;
 
 /// One fact of the metadata log.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -19,6 +21,12 @@ pub enum ClusterRecord {
     JobArchived {
         id: u32,
         keeps_summary: bool,
+    },
+    /// A partition keeps its leader and starts a new leader epoch: `epoch`, or the next one if that is higher.
+    EpochJump {
+        topic: TopicId,
+        index: PartitionIndex,
+        epoch: LeaderEpoch,
     },
 }
 
@@ -32,7 +40,7 @@ impl ClusterRecord {
     pub fn base(&self) -> Option<&MetadataRecord> {
         match self {
             ClusterRecord::Base(record) => Some(record),
-            ClusterRecord::TierIndex(_) | ClusterRecord::JobArchived { .. } => None,
+            ClusterRecord::TierIndex(_) | ClusterRecord::JobArchived { .. } | ClusterRecord::EpochJump { .. } => None,
         }
     }
 
@@ -45,6 +53,11 @@ impl ClusterRecord {
                 out.u32(*id);
                 out.bool(*keeps_summary);
             }),
+            ClusterRecord::EpochJump { topic, index, epoch } => put_later(EPOCH_JUMP, out, |out| {
+                out.uuid(*topic);
+                out.i32(*index);
+                out.i32(*epoch);
+            }),
         }
     }
 
@@ -54,6 +67,7 @@ impl ClusterRecord {
         let record = match tag {
             TIER_INDEX => ClusterRecord::TierIndex(IndexRecord::decode(&mut body)?),
             JOB_ARCHIVED => ClusterRecord::JobArchived { id: body.u32()?, keeps_summary: body.bool()? },
+            EPOCH_JUMP => ClusterRecord::EpochJump { topic: body.uuid()?, index: body.i32()?, epoch: body.i32()? },
             _ => return MetadataRecord::decode_tagged(tag, version, body).map(ClusterRecord::Base),
         };
         if version == 0 && !body.is_empty() {

@@ -274,6 +274,7 @@ pub fn replay_records(mut image: ClusterImage, batch: &[ClusterRecord]) -> Resul
             ClusterRecord::Base(record) => image.apply(record),
             ClusterRecord::TierIndex(record) => image.tier.apply_index(record),
             ClusterRecord::JobArchived { id, keeps_summary } => image.orders.archive(*id, *keeps_summary),
+            ClusterRecord::EpochJump { topic, index, epoch } => image.topics.jump_epoch(*topic, *index, *epoch),
         }
         .map_err(ReplayError)?;
         image.index.next_offset += 1;

@@ -8,7 +8,7 @@ use imbl::ordmap::DiffItem;
 use imbl::{OrdMap, OrdSet, Vector};
 
 use crate::partitions::{PartitionChange, PartitionRegistration};
-use ottla_base::ids::{PartitionIndex, TopicId, TopicName};
+use ottla_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicName};
 
 /// Deleted topics whose ids are remembered, the newest ones. A broker that was down while more were
 /// deleted keeps the logs of the older ones and reports them.
@@ -170,9 +170,17 @@ impl Topics {
         index: PartitionIndex,
         change: &PartitionChange,
     ) -> Result<(), String> {
-        let topic = self.topic_mut(id)?;
-        let partition = usize::try_from(index).ok().and_then(|index| topic.partitions.get_mut(index));
-        partition.ok_or_else(|| format!("partition {index} of topic ID {id} does not exist"))?.apply(change);
+        self.partition_mut(id, index)?.apply(change);
+        Ok(())
+    }
+
+    /// Starts a new leader epoch, `epoch` or higher, as a series of changes that each name the same leader would.
+    pub(super) fn jump_epoch(&mut self, id: TopicId, index: PartitionIndex, epoch: LeaderEpoch) -> Result<(), String> {
+        let partition = self.partition_mut(id, index)?;
+        partition.apply(&PartitionChange { leader: Some(partition.leader), ..PartitionChange::default() });
+        let skipped = epoch.saturating_sub(partition.leader_epoch).max(0);
+        partition.leader_epoch += skipped;
+        partition.partition_epoch = partition.partition_epoch.saturating_add(skipped);
         Ok(())
     }
 
@@ -189,6 +197,12 @@ impl Topics {
             }
         }
         Ok(())
+    }
+
+    fn partition_mut(&mut self, id: TopicId, index: PartitionIndex) -> Result<&mut PartitionRegistration, String> {
+        let topic = self.topic_mut(id)?;
+        let partition = usize::try_from(index).ok().and_then(|index| topic.partitions.get_mut(index));
+        partition.ok_or_else(|| format!("partition {index} of topic ID {id} does not exist"))
     }
 
     fn topic_mut(&mut self, id: TopicId) -> Result<&mut Topic, String> {

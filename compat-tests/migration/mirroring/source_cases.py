@@ -11,6 +11,7 @@ from proxy import LIST_CONFIG_RESOURCES, Hold, Proxy
 from side import Commit
 
 from harness.broker import Broker
+from harness.stores import must
 from harness.waiting import LIMIT_S, until
 
 
@@ -45,6 +46,28 @@ def test_lost_page_cache(work: Path) -> None:
         for topic in topics:
             target.hand_over(topic)
             mirror.await_same(topic)
+
+
+def test_source_is_recovered(work: Path) -> None:
+    """`ottla recover` raises the source's leader epochs by a million or more. The copy follows in one step."""
+    with stage(work) as (source, target, mirror):
+        (node,) = source.nodes
+        source.create("orders", 20)
+        source.write("orders", 3)
+        mirror.start()
+        mirror.await_level("orders")
+        node.stop()
+        program, *settings = node.target.command(node)
+        must(program, "recover", "--yes", *settings)
+        node.start()
+        for partition in range(20):
+            source.write("orders", 3, partition)
+        mirror.await_same("orders")
+        mirror.stop()
+        target.nodes[0].kill()
+        target.nodes[0].start()
+        for theirs, ours in zip(source.layout("orders"), target.layout("orders"), strict=True):
+            assert 1_000_000 <= theirs["leader_epoch"] < ours["leader_epoch"]
 
 
 def test_topic_made_again(work: Path) -> None:

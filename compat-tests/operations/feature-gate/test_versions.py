@@ -15,7 +15,7 @@ from harness.stores import must
 from harness.volume import ask
 from harness.waiting import until
 
-FEATURE, LATEST = "ottla.version", 6
+FEATURE, LATEST = "ottla.version", 7
 
 
 def test_version_and_commit_are_reported(tmp_path: Path) -> None:

@@ -412,3 +412,13 @@ fn every_tag_has_a_sample() {
     let tags: Vec<u8> = samples().iter().map(MetadataRecord::tag).collect();
     assert_eq!(tags, (tag::CONTROLLER_CLAIM..=tag::ORDER).collect::<Vec<_>>());
 }
+
+#[test]
+fn the_bytes_of_an_epoch_jump_stay_what_they_are() {
+    let record = crate::ClusterRecord::EpochJump { topic: KafkaUuid(7), index: 2, epoch: 0x0102_0304 };
+    let bytes = bytes_of("170000000018000000000000000000000000000000070000000201020304");
+    let mut out = FieldWriter::new();
+    record.encode(&mut out);
+    assert_eq!(out.into_bytes(), bytes);
+    assert_eq!(crate::ClusterRecord::decode(&mut FieldReader::new(&bytes)), Ok(record));
+}

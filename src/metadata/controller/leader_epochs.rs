@@ -1,9 +1,44 @@
-//! Records that increment a leader epoch without changing the leader. Pure.
+//! Records that raise a leader epoch without changing the leader. Pure.
 
-use ottla_base::ids::PartitionIndex;
+use std::iter::repeat_n;
+
+use crate::controller::round::Round;
+use crate::gate::features::EPOCH_JUMPS;
+use ottla_base::ids::{LeaderEpoch, PartitionIndex};
+use ottla_image::ClusterRecord;
 use ottla_image::partitions::PartitionChange;
 use ottla_image::record::MetadataRecord;
 use ottla_image::topics::Topic;
+
+/// How a cluster can raise a leader epoch to a given value. A recovery elsewhere can put that value millions ahead.
+#[derive(Clone, Copy)]
+pub(super) enum EpochRaise {
+    /// With one record.
+    Jump,
+    /// With one record for each epoch, because a node may not support jumps.
+    Steps,
+}
+
+impl EpochRaise {
+    pub(super) fn of(round: &Round) -> EpochRaise {
+        let is_supported = round.node_levels().is_some_and(|nodes| EPOCH_JUMPS.check(&nodes, || false).is_ok());
+        if is_supported { EpochRaise::Jump } else { EpochRaise::Steps }
+    }
+
+    /// The records that raise a partition's leader epoch to `epoch`; none if it is there. The caller limits them.
+    pub(super) fn records(
+        self,
+        topic: &Topic,
+        index: PartitionIndex,
+        epoch: LeaderEpoch,
+    ) -> impl Iterator<Item = ClusterRecord> {
+        let behind = topic.partition(index).map_or(0, |partition| (partition.leader_epoch..epoch).len());
+        match self {
+            EpochRaise::Jump => repeat_n(ClusterRecord::EpochJump { topic: topic.id, index, epoch }, behind.min(1)),
+            EpochRaise::Steps => repeat_n(next_epoch(topic, index).into(), behind),
+        }
+    }
+}
 
 /// Increments the leader epoch of one partition.
 pub(super) fn next_epoch(topic: &Topic, index: PartitionIndex) -> MetadataRecord {

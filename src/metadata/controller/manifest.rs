@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use serde::{Deserialize, Serialize};
 
-use crate::controller::leader_epochs::next_epoch;
+use crate::controller::leader_epochs::EpochRaise;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::tier::{claim, refused};
 use ottla_base::error::ApiError;
@@ -24,7 +24,7 @@ use ottla_image::tier::{
 use ottla_image::tier_notes::{TierNote, TierStanding};
 use ottla_image::{ClusterImage, ClusterRecord, MetadataRecord, ResourceKind, replay_records};
 
-/// A record raises a leader epoch by one. One round has at most about so many of them.
+/// One round has at most about so many records that raise a leader epoch by one.
 const EPOCH_STEPS_MAX: usize = 100_000;
 
 /// What tier maintenance asks of the controller.
@@ -94,7 +94,7 @@ impl ControllerRequest for ManifestChange {
             }
             ManifestChange::Index(commit) => commit_index(image, *commit).map_err(refused)?,
             ManifestChange::Standing { before, after, standing } if image.tier.owner == before => {
-                change_standing(image, after, standing)
+                change_standing(round, after, standing)
             }
             ManifestChange::Standing { .. } => {
                 return Err(refused(
@@ -128,28 +128,30 @@ fn of_tier(record: TierRecord) -> ClusterRecord {
     MetadataRecord::Tier(record).into()
 }
 
-fn change_standing(image: &ClusterImage, after: TierOwner, standing: TierStanding) -> Vec<ClusterRecord> {
+fn change_standing(round: &Round, after: TierOwner, standing: TierStanding) -> Vec<ClusterRecord> {
+    let image = round.image();
     let mut records: Vec<MetadataRecord> = claim(image, after).into_iter().map(MetadataRecord::Tier).collect();
     records.extend(standing.records(image));
     if standing == TierStanding::Owner {
         records.push(TierNote::FirstGeneration.record(Some(after.generation)));
     }
+    let mut records: Vec<_> = records.into_iter().map(ClusterRecord::Base).collect();
     if TierStanding::of(image).awaits_manifest() && !standing.awaits_manifest() {
-        records.extend(new_epochs(image));
+        records.extend(new_epochs(image, EpochRaise::of(round)));
     }
-    records.into_iter().map(ClusterRecord::Base).collect()
+    records
 }
 
 /// Starts a leader epoch above those in the tier for every tiered partition. Its leader then compares its log with it.
-fn new_epochs(image: &ClusterImage) -> Vec<MetadataRecord> {
+fn new_epochs(image: &ClusterImage, raise: EpochRaise) -> Vec<ClusterRecord> {
     let tiered: Vec<_> = image.tier.logs().filter(|((kind, _), _)| *kind == RemoteKind::Tiered).collect();
     let steps_max = (EPOCH_STEPS_MAX / tiered.len().max(1)).max(1);
     let steps = tiered.into_iter().filter_map(|((_, id), log)| {
         let topic = image.topics.by_id(id.topic)?;
         let partition = topic.partition(id.partition)?;
         let last = log.epoch_of(log.end - 1).or_else(|| indexes_of(&image.tier).span(id)?.epoch_of(log.end - 1));
-        let behind = usize::try_from(last.unwrap_or(0).saturating_sub(partition.leader_epoch)).unwrap_or(0);
-        Some(std::iter::repeat_n(next_epoch(topic, id.partition), steps_max.min(behind + 1)))
+        let wanted = last.unwrap_or(0).max(partition.leader_epoch).saturating_add(1);
+        Some(raise.records(topic, id.partition, wanted).take(steps_max))
     });
     steps.flatten().collect()
 }

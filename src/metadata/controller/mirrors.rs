@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::controller::balancing::requests::draining;
 use crate::controller::jobs::{ChangeJobs, JobRequest, NewJob};
-use crate::controller::leader_epochs::{next_epoch, next_epochs};
+use crate::controller::leader_epochs::{EpochRaise, next_epochs};
 use crate::controller::partitions::new_partition;
 use crate::controller::placement::place_in;
 use crate::controller::policy_checks;
@@ -36,6 +36,8 @@ use ottla_image::topics::Topic;
 
 /// How far a leader epoch is put above the source's. It stays close, since Kafka has to pass it on a way back.
 pub const MIRROR_EPOCH_LEAD: LeaderEpoch = 10;
+/// The highest epoch of a source that is followed, so that later elections cannot overflow.
+const SOURCE_EPOCH_MAX: LeaderEpoch = LeaderEpoch::MAX / 2;
 
 /// A change of one mirror. Topics are known by name, and `None` is all of them.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -336,19 +338,18 @@ impl MirrorRound<'_> {
         missing.zip(placed).map(|(index, replicas)| new_partition(image, topic.id, index, replicas, false)).collect()
     }
 
-    /// No record sets an epoch, and each that names the leader adds one. What is left is asked for again.
+    /// The mirror requests again what does not fit into one round.
     fn raise_epochs(&mut self, epochs: Vec<(String, PartitionIndex, LeaderEpoch)>) {
         let (image, mut records, mut closed) = (self.round.image(), Vec::new(), BTreeMap::new());
+        let raise = EpochRaise::of(self.round);
         for (name, index, wanted) in &epochs {
             let is_closed = |topic: &Topic| MirroredTopic::of(image, topic).is_some_and(|note| note.is_closed());
             let topic = closed.entry(name).or_insert_with(|| image.topics.by_name(name).filter(|it| is_closed(it)));
-            let Some((topic, partition)) = topic.and_then(|topic| Some((topic, topic.partition(*index)?))) else {
-                continue;
-            };
-            let steps = (partition.leader_epoch..*wanted).take(REQUEST_RECORDS_MAX - records.len());
-            records.extend(steps.map(|_| next_epoch(topic, *index)));
+            let Some(topic) = topic else { continue };
+            let wanted = (*wanted).min(SOURCE_EPOCH_MAX + MIRROR_EPOCH_LEAD);
+            records.extend(raise.records(topic, *index, wanted).take(REQUEST_RECORDS_MAX - records.len()));
         }
-        self.round.accept(records);
+        self.round.accept_any(records);
     }
 
     fn fail(&mut self, topic: TopicId, failures: BTreeMap<PartitionIndex, Option<MirrorFailure>>) {
@@ -446,7 +447,7 @@ pub(super) fn avoid_producer(round: &mut Round, mirrored: ProducerId) {
 /// Begins a new partition in an epoch above that of its source.
 fn ahead_of(source: &SourceTopic, mut record: MetadataRecord) -> MetadataRecord {
     if let MetadataRecord::Partition { index, registration, .. } = &mut record {
-        let of_source = source.epochs.get(*index as usize).map_or(0, |epoch| (*epoch).clamp(0, LeaderEpoch::MAX / 2));
+        let of_source = source.epochs.get(*index as usize).map_or(0, |epoch| (*epoch).clamp(0, SOURCE_EPOCH_MAX));
         registration.leader_epoch = of_source + MIRROR_EPOCH_LEAD;
     }
     record

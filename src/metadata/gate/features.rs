@@ -6,7 +6,9 @@
 use super::levels::NodeLevels;
 use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_base::version::{LEVEL_0_1, LEVEL_QUEUES, LEVEL_TIER_INDEXES, LEVEL_TOPIC_POLICIES, OTTLA_VERSION};
+use ottla_base::version::{
+    LEVEL_0_1, LEVEL_EPOCH_JUMPS, LEVEL_QUEUES, LEVEL_TIER_INDEXES, LEVEL_TOPIC_POLICIES, OTTLA_VERSION,
+};
 use ottla_config::topic_policies::TOPIC_POLICIES;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
@@ -76,6 +78,7 @@ const POLICIES: GatedFeature =
 const DELAY_TOPICS: GatedFeature = GatedFeature { topic_keys: &["ottla.delay."], ..row("delay topics", LEVEL_QUEUES) };
 const SHARE_BACKOFF: GatedFeature =
     GatedFeature { broker_keys: &["ottla.share.backoff.ms"], ..row("back-off for share groups", LEVEL_QUEUES) };
+pub(crate) const EPOCH_JUMPS: GatedFeature = row("leader epoch jumps", LEVEL_EPOCH_JUMPS);
 
 /// Every gated feature.
 pub const GATED_FEATURES: &[GatedFeature] = &[
@@ -92,6 +95,7 @@ pub const GATED_FEATURES: &[GatedFeature] = &[
     POLICIES,
     DELAY_TOPICS,
     SHARE_BACKOFF,
+    EPOCH_JUMPS,
 ];
 
 impl GatedFeature {
@@ -132,6 +136,7 @@ impl GatedFeature {
         match record {
             ClusterRecord::Base(record) => GatedFeature::of_record(record),
             ClusterRecord::TierIndex(_) | ClusterRecord::JobArchived { .. } => Some(&TIER_INDEXES),
+            ClusterRecord::EpochJump { .. } => Some(&EPOCH_JUMPS),
         }
     }
 

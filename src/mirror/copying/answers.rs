@@ -18,14 +18,16 @@ use crate::survey::SourceSurvey;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{LeaderEpoch, Offset, PartitionIndex, TopicId};
 use ottla_base::sabotage;
+use ottla_base::version::LEVEL_EPOCH_JUMPS;
 use ottla_client::{EARLIEST, KafkaClient, LATEST, Visible};
-use ottla_metadata::{MIRROR_EPOCH_LEAD, MirrorChange, MirrorCure, MirrorFailure, ProducerIdSpace};
+use ottla_metadata::gate::levels::finalized_level;
+use ottla_metadata::{ClusterImage, MIRROR_EPOCH_LEAD, MirrorChange, MirrorCure, MirrorFailure, ProducerIdSpace};
 use ottla_partitions::{Divergence, FetchPosition, FollowerError, missing_offsets};
 use ottla_records::old_formats;
 
 /// A batch counts as damaged at the source when so many answers in a row have begun with it.
 const DAMAGED_ANSWERS: u32 = 3;
-/// A leader epoch rises by one record of the metadata at a time, so it does not follow a batch that is further ahead.
+/// A leader epoch does not follow a batch that is further ahead: no checksum covers that field, and epochs never fall.
 const EPOCH_JUMP_MAX: LeaderEpoch = 100_000;
 /// How long a partition waits for its last batch to be committed, so that it can be compared.
 const COMMIT_PAUSE: Duration = Duration::from_millis(20);
@@ -189,11 +191,7 @@ impl<'a> AnswerRound<'a> {
             // As a rule the source's Metadata tells of its epoch first, but not after it was rebuilt on old disks.
             let wanted = Some(first.leader_epoch).filter(|epoch| *epoch < at.epoch.saturating_add(EPOCH_JUMP_MAX));
             self.raises.extend(wanted.map(|epoch| (*item, epoch + MIRROR_EPOCH_LEAD)));
-            return Err(
-                "copying is paused until this partition's leader epoch is higher than the epoch at the source. The \
-                 mirror raises the epoch automatically"
-                    .into(),
-            );
+            return Err(epoch_behind(&link.parts.metadata.image()));
         }
         link.status.copied_bytes.fetch_add(batches.len() as u64, Ordering::Relaxed);
         if item.note.accepted.contains_key(&item.partition.index()) {
@@ -356,6 +354,19 @@ fn another_log(offset: Offset) -> String {
     format!(
         "The source's records at offset {offset} differ from the copied records: the source topic was recreated or \
          restored. Use --recover to copy the topic from scratch, or --stop --force to keep the existing copy."
+    )
+}
+
+fn epoch_behind(image: &ClusterImage) -> String {
+    let pace = match finalized_level(image) < LEVEL_EPOCH_JUMPS {
+        true => {
+            ", which can take hours after a recovery of the source. To avoid the wait, run `ottla upgrade finalize`"
+        }
+        false => "",
+    };
+    format!(
+        "copying is paused until this partition's leader epoch is higher than the epoch at the source. The mirror \
+         raises the epoch automatically{pace}"
     )
 }
 

@@ -2,6 +2,8 @@
 
 use super::*;
 use crate::controller::rules::Rules;
+use ottla_base::ids::BrokerId;
+use ottla_base::version::{LATEST_LEVEL, LEVEL_EPOCH_JUMPS, OTTLA_VERSION};
 use ottla_image::ClusterImage;
 use ottla_image::brokers::Broker;
 
@@ -70,6 +72,30 @@ fn a_copy_has_the_id_of_its_source_and_epochs_above_it() {
         cluster.change(MirrorChange::RaiseEpochs(vec![("a".into(), 0, 25), ("a".into(), 1, 25)])).unwrap();
         assert_eq!(cluster.epochs("a"), [25, 40, 12]);
     }
+}
+
+#[test]
+fn an_epoch_jumps_in_one_record_once_the_level_is_finalized() {
+    let mut rules = Rules::plain();
+    rules.controller.features.insert(OTTLA_VERSION.into(), (0, LATEST_LEVEL));
+    let raised = |level, wanted: &[LeaderEpoch]| {
+        let mut image = MirroringCluster::new().0;
+        let broker = |id| Broker { features: rules.controller.features.clone(), ..Broker::plain(id) };
+        image.absorb(&[1, 2].map(|id| MetadataRecord::RegisterBroker(broker(id))));
+        image.absorb(&[MetadataRecord::FeatureLevel { name: OTTLA_VERSION.into(), level }]);
+        let change = MirrorChange::RaiseEpochs(wanted.iter().map(|epoch| ("b".into(), 0, *epoch)).collect());
+        let leader = |image: &ClusterImage| -> Option<BrokerId> { image.topics.by_name("b")?.partitions[0].leader };
+        let mut round = Round::new(image.clone(), rules.clone());
+        let request = ChangeMirror { mirror: "m".into(), change, fresh_id: KafkaUuid(9000), now_ms: 0 };
+        round.gated(|round| request.decide(round)).unwrap().unwrap();
+        assert_eq!(leader(round.image()), leader(&image));
+        (MirroringCluster(round.image().clone()).epochs("b")[0], round.record_count())
+    };
+    assert_eq!(raised(LEVEL_EPOCH_JUMPS - 1, &[31_000_000]), (10_014, 10_000));
+    assert_eq!(raised(LEVEL_EPOCH_JUMPS, &[31_000_000]), (31_000_000, 1));
+    assert_eq!(raised(LEVEL_EPOCH_JUMPS, &[14]), (14, 0));
+    assert_eq!(raised(LEVEL_EPOCH_JUMPS, &[500, 20]), (501, 2), "an epoch never falls");
+    assert_eq!(raised(LEVEL_EPOCH_JUMPS, &[LeaderEpoch::MAX]), (LeaderEpoch::MAX / 2 + 10, 1));
 }
 
 #[test]
