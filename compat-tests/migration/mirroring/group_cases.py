@@ -1,10 +1,13 @@
 """Group offsets that are beyond the copy, that move back, or whose group also reads at the target."""
 
+import shutil
+import signal
 from pathlib import Path
 
 from confluent_kafka import Consumer
 from mirror import stage
 from side import Commit, Side, done
+from source_cases import swap_data
 
 from harness.waiting import until
 
@@ -77,6 +80,42 @@ def test_offsets_move_back(work: Path) -> None:
         source.commit("deleted", "orders", Commit(3))
         mirror.stop()
         assert (found := [target.position(group, "orders") for group in groups]) == [1, 2, 3], found
+
+
+def test_offsets_of_a_restored_source(work: Path) -> None:
+    """They look like a reset or a deletion. The copy keeps its records, so it must keep its offsets too."""
+    topics, groups = ("failed", "paused", "regrown"), ("rewound", "deleted")
+    with stage(work) as (source, target, mirror):
+        (node,) = source.nodes
+        for topic in topics:
+            source.create(topic)
+            source.write(topic, 10)
+            source.commit("rewound", topic, Commit(5))
+        node.signal(signal.SIGSTOP)
+        shutil.copytree(node.data, work / "backup", ignore=shutil.ignore_patterns("*.sock"))
+        node.signal(signal.SIGCONT)
+        for topic in topics:
+            source.write(topic, 90)
+            for group in groups:
+                source.commit(group, topic, Commit(60))
+        mirror.start()
+        copied = [dict.fromkeys(((topic, 0) for topic in topics), Commit(60))] * 2
+        until("the offsets", lambda: [target.commits(group) for group in groups] == copied)
+        mirror.pause("paused")
+        swap_data(node, work / "backup", work / "newer")
+        mirror.await_failure("regrown", "lost offsets 10 to 99")
+        mirror.await_failure("failed", "lost offsets 10 to 99")
+        source.write("regrown", 200, value="other")
+        source.commit("ahead", "regrown", Commit(80))
+        for group in (*groups, "ahead"):
+            mirror.await_notice("is not updated until", group=group)
+        mirror.order("--recover", "--topics", "failed")
+        mirror.await_level("failed")
+        until("the source's offsets", lambda: [target.position(group, "failed") for group in groups] == [5, -1])
+        mirror.stop("--force")
+        for topic in ("paused", "regrown"):
+            assert [target.position(group, topic) for group in (*groups, "ahead")] == [60, 60, -1]
+            assert target.ends(topic) == [100]
 
 
 def test_committed_epochs(work: Path) -> None:

@@ -13,6 +13,7 @@ use tokio::time::Instant;
 use super::access::has_stopped_all;
 use super::ends::{PartitionEnds, known_ends};
 use super::notices::{Area, Notices};
+use super::offset_guard::OffsetGuard;
 use super::topic_settings::alter;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
@@ -48,6 +49,7 @@ pub struct GroupCopier {
     groups: BTreeMap<String, SeenGroup>,
     /// The ids of the copies. The offsets of one that is made anew have gone with it.
     topics: BTreeSet<u128>,
+    guard: OffsetGuard,
 }
 
 struct SeenGroup {
@@ -67,6 +69,13 @@ impl SeenGroup {
         let (commits, written, awaited) = Default::default();
         SeenGroup { listing, commits, written, awaited, settled: None }
     }
+
+    /// The partitions for which `guard` holds back a change of the offsets `here`.
+    fn held_by(&self, guard: &OffsetGuard, here: &PartitionEnds) -> Vec<PartitionName> {
+        let new = |name| self.commits.get(name).map(|commit| commit.offset);
+        let names = self.commits.keys().chain(self.written.keys());
+        names.filter(|name| guard.holds(name, here.get(*name).copied(), new(*name))).cloned().collect()
+    }
 }
 
 impl GroupCopier {
@@ -80,6 +89,7 @@ impl GroupCopier {
             return Ok(());
         }
         let mut notices = Notices::of(Area::Groups);
+        self.guard.begin_round(&copied_topics(link));
         match self.read(link, round, &mut notices).await {
             Ok(_) => self.write(link, local, round, &mut notices).await,
             Err(why) => notices.fail(None, why),
@@ -127,7 +137,7 @@ impl GroupCopier {
     /// For a forced stop: commits what the source last told, but no more than the copy has.
     pub async fn clamp(&mut self, link: &MirrorLink, local: &KafkaClient) {
         let (mut notices, stopping) = (Notices::of(Area::Groups), copied_topics(link));
-        let mut forced = GroupCopier::default();
+        let mut forced = GroupCopier { guard: self.guard.without_source(), ..GroupCopier::default() };
         for (id, seen) in &self.groups {
             let mut commits = seen.commits.clone();
             commits.retain(|name, _| stopping.get(&name.topic).is_some_and(|note| note.is_forced));
@@ -226,7 +236,15 @@ impl GroupCopier {
         let stopping = copied_topics(link).into_iter().filter(|(_, note)| note.is_stopping()).map(|(name, _)| name);
         let writer = OffsetWriter { local, image: &image, ends, joined, stopping: stopping.collect(), round };
         for groups in due.chunks_mut(GROUPS_AT_ONCE) {
-            let written: Vec<_> = groups.iter_mut().map(|seen| writer.commit(seen)).collect();
+            let stored: Vec<_> = groups.iter().map(|seen| writer.stored(&seen.listing)).collect();
+            let stored = join_all(stored).await;
+            if round != GroupRound::Forced {
+                let known = groups.iter().zip(&stored).filter_map(|(seen, here)| Some((seen, here.as_ref().ok()?)));
+                let held = known.flat_map(|(seen, here)| seen.held_by(&self.guard, here)).collect();
+                self.guard.compare(link, local, held).await;
+            }
+            let written: Vec<_> =
+                groups.iter_mut().zip(stored).map(|(seen, here)| writer.commit(seen, here, &self.guard)).collect();
             let outcomes = join_all(written).await;
             for (seen, outcome) in groups.iter_mut().zip(outcomes) {
                 let id = &seen.listing.id;
@@ -237,6 +255,15 @@ impl GroupCopier {
                             let why = format!("{why}. {RESOLVE}");
                             notices.add(MirrorNotice { topic: Some(topic), ..about(id, why) }, true);
                         }
+                    }
+                    Ok(LeftOffsets { held, waiting, .. }) if !held.is_empty() => {
+                        let why = format!(
+                            "the group's offset for {} is not updated until the mirror has verified that the source \
+                             still has the copied records",
+                            held[0]
+                        );
+                        let mut names = held.iter().chain(&waiting);
+                        notices.add(hint(why), names.any(|name| writer.stopping.contains(&name.topic)));
                     }
                     Ok(LeftOffsets { waiting, .. }) if !waiting.is_empty() => {
                         let why = format!(
@@ -289,6 +316,8 @@ struct OffsetWriter<'a> {
 #[derive(Default)]
 struct LeftOffsets {
     waiting: Vec<PartitionName>,
+    /// See [`OffsetGuard::holds`].
+    held: Vec<PartitionName>,
     /// By topic, why the group keeps another offset here.
     kept: BTreeMap<String, String>,
 }
@@ -298,35 +327,41 @@ impl OffsetWriter<'_> {
         if self.stopping.contains(&name.topic) { self.round } else { GroupRound::Ordinary }
     }
 
-    /// Deletes the offsets that the source no longer has, unless the group has moved them here.
+    /// The offsets that a group has in this cluster.
+    async fn stored(&self, listing: &GroupListing) -> Result<PartitionEnds, ClientError> {
+        match self.local.offsets_of_group(listing).await {
+            Err(why) if why.code() == ErrorCode::GroupIdNotFound => Ok(PartitionEnds::new()),
+            kept => Ok(kept?.into_iter().map(|(name, kept)| (name, kept.offset)).collect()),
+        }
+    }
+
+    /// Deletes the offsets that the source no longer has, unless the group has moved them here. Returns those that
+    /// `guard` holds.
     async fn delete_gone(
         &self,
         seen: &mut SeenGroup,
-        here: impl Fn(&PartitionName) -> Option<Offset>,
-    ) -> Result<(), ClientError> {
+        here: &PartitionEnds,
+        guard: &OffsetGuard,
+    ) -> Result<Vec<PartitionName>, ClientError> {
         // The last round does not learn of all offsets of the topics that go on.
         let is_gone = |name: &PartitionName| !seen.commits.contains_key(name) && self.round_of(name) == self.round;
-        let unmoved = seen.written.iter().filter(|(name, offset)| is_gone(name) && here(name) == Some(**offset));
-        let unmoved: Vec<PartitionName> = unmoved.map(|(name, _)| name.clone()).collect();
+        let unmoved = seen.written.iter().filter(|(name, offset)| is_gone(name) && here.get(*name) == Some(*offset));
+        let (held, unmoved): (BTreeSet<_>, BTreeSet<_>) =
+            unmoved.map(|(name, _)| name.clone()).partition(|name| guard.holds(name, here.get(name).copied(), None));
         if !unmoved.is_empty() && seen.listing.family != GroupFamily::Share {
             // It is refused for a partition that members read here, and they keep it.
-            self.local.delete_offsets(&seen.listing.id, &unmoved).await?;
+            self.local.delete_offsets(&seen.listing.id, &Vec::from_iter(unmoved)).await?;
         }
-        seen.written.retain(|name, _| !is_gone(name));
-        Ok(())
+        seen.written.retain(|name, _| !is_gone(name) || held.contains(name));
+        Ok(Vec::from_iter(held))
     }
 
-    async fn commit(&self, seen: &mut SeenGroup) -> Result<LeftOffsets, (ErrorCode, String)> {
-        let failed = |why: ClientError| (why.code(), String::from(why));
-        let here = match self.local.offsets_of_group(&seen.listing).await {
-            Err(why) if why.code() == ErrorCode::GroupIdNotFound => BTreeMap::new(),
-            kept => kept.map_err(failed)?,
-        };
-        self.delete_gone(seen, |name| here.get(name).map(|kept| kept.offset)).await.map_err(failed)?;
+    /// Decides which of a group's offsets to commit, and which to leave as they are `here`.
+    fn plan(&self, seen: &mut SeenGroup, here: &PartitionEnds, guard: &OffsetGuard) -> (StoredCommits, LeftOffsets) {
         let (id, is_share) = (&seen.listing.id, seen.listing.family == GroupFamily::Share);
         let (mut commits, mut left) = (StoredCommits::new(), LeftOffsets::default());
         for (name, newest) in &seen.commits {
-            let (here, end) = (here.get(name).map(|kept| kept.offset), self.ends.get(name).copied());
+            let (here, end) = (here.get(name).copied(), self.ends.get(name).copied());
             // The mirror's own commit makes a share group look as if it had had members.
             let written = seen.written.get(name).copied();
             let is_own =
@@ -340,7 +375,11 @@ impl OffsetWriter<'_> {
                 let awaited = if decide(commit) == OffsetFate::Wait { commit } else { newest };
                 seen.awaited.insert(name.clone(), awaited.clone());
             }
+            let is_clamped = self.round == GroupRound::Forced && here > end;
             match decide(commit) {
+                OffsetFate::Commit(offset) if !is_clamped && guard.holds(name, here, Some(offset)) => {
+                    left.held.push(name.clone());
+                }
                 // Setting its start again would make a share group forget what it has completed behind it.
                 OffsetFate::Commit(offset) if is_share && here == Some(offset) => {
                     seen.written.insert(name.clone(), offset);
@@ -361,6 +400,21 @@ impl OffsetWriter<'_> {
                 OffsetFate::Wait => {}
             }
         }
+        (commits, left)
+    }
+
+    async fn commit(
+        &self,
+        seen: &mut SeenGroup,
+        here: Result<PartitionEnds, ClientError>,
+        guard: &OffsetGuard,
+    ) -> Result<LeftOffsets, (ErrorCode, String)> {
+        let failed = |why: ClientError| (why.code(), String::from(why));
+        let here = here.map_err(failed)?;
+        let undeleted = self.delete_gone(seen, &here, guard).await.map_err(failed)?;
+        let (commits, mut left) = self.plan(seen, &here, guard);
+        left.held.extend(undeleted);
+        let (id, is_share) = (&seen.listing.id, seen.listing.family == GroupFamily::Share);
         let offsets: PartitionEnds = commits.iter().map(|(name, it)| (name.clone(), it.offset)).collect();
         // If the answer is lost, what is found here later may be either one.
         seen.written.retain(|name, _| !offsets.contains_key(name));
@@ -378,8 +432,7 @@ impl OffsetWriter<'_> {
         };
         match rejected {
             Some((ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup, _)) => {
-                let differing =
-                    offsets.iter().filter(|(name, offset)| here.get(*name).map(|it| it.offset) != Some(**offset));
+                let differing = offsets.iter().filter(|(name, offset)| here.get(*name) != Some(*offset));
                 let why = |name| format!("cannot copy the offset for {name}: the group has members in this cluster");
                 left.kept.extend(differing.map(|(name, _)| (name.topic.clone(), why(name))));
                 return Ok(left);

@@ -11,6 +11,7 @@ mod expiry;
 mod failback;
 mod groups;
 mod notices;
+mod offset_guard;
 mod stop;
 mod topic_settings;
 mod topics;
