@@ -110,6 +110,9 @@ fn ask(directories: &[String], order: &AdminCommand) -> Result<AdminResponse, St
 /// cluster ID and node ID as the original broker, so do not run both brokers under the same name on one network. To
 /// restore a single topic into a running cluster, use `ottla restore-topic`.
 ///
+/// This command checks that the backup has all its files, but not their contents: run `ottla verify` first. If a
+/// restore is interrupted, run it again.
+///
 /// Exit codes: 0 success, 1 failure.
 #[derive(Args)]
 pub(super) struct Restore {
@@ -134,6 +137,7 @@ impl Restore {
                     "restored node {node} of cluster {cluster} as of Unix time {} ms",
                     manifest.begun_ms
                 ));
+                print_line("Checksums were not verified. To verify them, run `ottla verify` on the directories.");
                 if ottla_offline::is_encrypted(&self.directories) {
                     print_line(RING_NOT_RESTORED);
                 }

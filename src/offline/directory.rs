@@ -11,7 +11,7 @@ use ottla_storage::backups::Manifest;
 use ottla_storage::dirs::{LockedDir, NotTaken};
 use ottla_storage::engine::FrozenStore;
 use ottla_storage::findings::Finding;
-use ottla_storage::survey::UNFINISHED_IMPORT;
+use ottla_storage::survey::{UNFINISHED_IMPORT, UNFINISHED_RESTORE};
 
 const AGAIN: &str = "Run `ottla import` or `ottla restore-cluster` again";
 
@@ -27,6 +27,9 @@ pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
     for path in &found {
         if path.join(UNFINISHED_IMPORT).exists() {
             return Err(format!("{}: contains an unfinished import. {AGAIN}", path.display()));
+        }
+        if path.join(UNFINISHED_RESTORE).exists() {
+            return Err(format!("{}: contains an unfinished restore. Run `ottla restore` again", path.display()));
         }
         if !path.join("records").is_dir() && !path.join("meta.properties").is_file() {
             return Err(format!("{}: not a data directory (meta.properties is missing)", path.display()));

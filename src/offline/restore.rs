@@ -1,17 +1,22 @@
 //! `ottla restore`: recreates data directories from a backup.
 //!
-//! Invariants: the backup is never changed, and shares no file with the restored directories. A directory gets its
-//! `meta.properties` last, so that a broker does not accept the result of an interrupted restore.
+//! Invariants: the backup is never changed, and shares no file with the restored directories. A directory is marked as
+//! unfinished from its first write to its last. No broker starts on it, and the next restore replaces what it holds.
 
-use std::fs;
+use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
 use ottla_storage::backups::{self, Manifest};
 use ottla_storage::dirs::RESTORED;
+use ottla_storage::survey::UNFINISHED_RESTORE;
 
-/// Restores the backup in `folder` to `targets`: one for each of its directories, each empty or not yet existing.
+const IDENTITY: &str = "meta.properties";
+/// What a repeated restore leaves in place.
+const KEPT: [&str; 3] = [UNFINISHED_RESTORE, ".lock", "lost+found"];
+
+/// Restores the backup in `folder` to `targets`: one for each of its directories, each new, empty or unfinished.
 pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
     let shown = folder.display();
     let manifest = Manifest::read(folder)?;
@@ -28,11 +33,20 @@ pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
             wanted.join(", ")
         ));
     }
-    for target in targets {
-        backups::prepare(target).map_err(|e| format!("{}: {e}", target.display()))?;
+    let failed = |target: &Path, error: io::Error| format!("{}: {error}", target.display());
+    let pairs: Vec<(PathBuf, &PathBuf)> = manifest.folders(folder).zip(targets).collect();
+    // Every directory is checked before one is marked.
+    for (source, target) in &pairs {
+        leftovers(source, target).map_err(|error| failed(target, error))?;
     }
-    for (source, target) in manifest.folders(folder).zip(targets) {
-        put_back(&source, target).map_err(|e| format!("{}: {e}", target.display()))?;
+    let marks = pairs.iter().map(|(source, target)| take(source, target).map_err(|error| failed(target, error)));
+    let _locked_marks = marks.collect::<Result<Vec<File>, String>>()?;
+    for (source, target) in &pairs {
+        put_back(source, target).map_err(|error| failed(target, error))?;
+    }
+    for target in targets {
+        let unmarked = fs::remove_file(target.join(UNFINISHED_RESTORE));
+        unmarked.and_then(|()| File::open(target)?.sync_all()).map_err(|error| failed(target, error))?;
     }
     Ok(manifest)
 }
@@ -61,8 +75,56 @@ fn bytes_below(folder: &Path, names_max: u64) -> u64 {
     fs::read_dir(folder).into_iter().flatten().flatten().map(bytes).sum()
 }
 
+/// What an interrupted restore of `source` has left in `target`. Fails if the directory has anything else.
+fn leftovers(source: &Path, target: &Path) -> io::Result<Vec<PathBuf>> {
+    if !target.join(UNFINISHED_RESTORE).exists() {
+        return backups::prepare(target).map(|()| Vec::new());
+    }
+    let mut found = Vec::new();
+    for entry in fs::read_dir(target)? {
+        let name = entry?.file_name();
+        let is_copy = match name.to_str() {
+            Some(name) if KEPT.contains(&name) => continue,
+            // Another identity is that of a broker from before the mark existed, which has run here since.
+            Some(IDENTITY) => fs::read(source.join(IDENTITY))?.starts_with(&fs::read(target.join(IDENTITY))?),
+            _ => name == RESTORED || source.join(&name).exists(),
+        };
+        if !is_copy {
+            let name = name.display();
+            return Err(io::Error::other(format!("is not empty: {name} does not belong to the unfinished restore")));
+        }
+        found.push(target.join(name));
+    }
+    Ok(found)
+}
+
+/// Marks and empties `target`. The mark is locked for as long as the returned file is open.
+fn take(source: &Path, target: &Path) -> io::Result<File> {
+    let path = target.join(UNFINISHED_RESTORE);
+    let mark = match File::options().write(true).open(&path) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            backups::prepare(target)?;
+            File::create_new(&path)?
+        }
+        opened => opened?,
+    };
+    match mark.try_lock() {
+        // A restore that has just finished has deleted the mark.
+        Ok(()) if path.exists() => {}
+        Ok(()) | Err(TryLockError::WouldBlock) => {
+            return Err(io::Error::other("is in use by another restore, or is specified twice"));
+        }
+        Err(TryLockError::Error(error)) => return Err(error),
+    }
+    mark.sync_all()?;
+    File::open(target)?.sync_all()?;
+    for old in leftovers(source, target)? {
+        if old.is_dir() { fs::remove_dir_all(old) } else { fs::remove_file(old) }?;
+    }
+    Ok(mark)
+}
+
 fn put_back(source: &Path, target: &Path) -> io::Result<()> {
-    const IDENTITY: &str = "meta.properties";
     copy_tree(source, target, &|name| name != IDENTITY)?;
     // Records acknowledged since the backup are missing, so the broker must not claim a clean shutdown.
     fs::write(target.join(RESTORED), [])?;

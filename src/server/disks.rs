@@ -17,7 +17,7 @@ use ottla_partitions::LostDir;
 use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, NotTaken, open_repaired};
 use ottla_storage::engine::{EngineOptions, MemoryDisk, VALUE_FILE_BYTES_MAX};
 use ottla_storage::meta_store::RocksMetaStore;
-use ottla_storage::survey::{Survey, UNFINISHED_IMPORT};
+use ottla_storage::survey::{Survey, UNFINISHED_IMPORT, UNFINISHED_RESTORE};
 use ottla_tier_store::Bucket;
 use ottla_tier_store::object_store::ObjectStore;
 
@@ -224,6 +224,12 @@ fn metadata_home(
             return Err(format!(
                 "log.dirs: {path} contains an unfinished import. Nothing was changed. If `ottla import` or `ottla \
                  restore-cluster` is still running, wait for it to finish. If it was interrupted, run it again."
+            ));
+        }
+        if paths[*index].join(UNFINISHED_RESTORE).exists() {
+            return Err(format!(
+                "log.dirs: {path} contains an unfinished restore. Nothing was changed. If `ottla restore` is still \
+                 running, wait for it to finish. If it was interrupted, run it again."
             ));
         }
     }

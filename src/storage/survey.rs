@@ -9,6 +9,8 @@ use std::path::{Path, PathBuf};
 
 /// A file that `ottla import` writes first, and deletes last.
 pub const UNFINISHED_IMPORT: &str = "unfinished-import";
+/// The same for `ottla restore`.
+pub const UNFINISHED_RESTORE: &str = "unfinished-restore";
 
 /// What a folder holds.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]

@@ -1,6 +1,7 @@
 """docs/operate/backup.md on clusters: `ottla verify` on every kind of node, and `ottla restore-topic` with
 librdkafka."""
 
+import fcntl
 import hashlib
 import os
 import re
@@ -331,6 +332,38 @@ def test_interrupted(work: Path) -> None:
         topics.delete("t")
         topics.create("t", 2, 1)
         ottla(*restore, code=1, says="t already exists with 2 partitions, but the backup has 1")
+
+
+def test_interrupted_node_restore(work: Path) -> None:
+    """No command accepts the half-written directory, and the same restore completes it."""
+    with Broker(Target.from_env(), work, PATIENT) as broker:
+        topics = Topics(broker.bootstrap)
+        topics.create("t", 1, 1)
+        send(topics.producer(), "t", 0, range(20))
+        records = topics.read("t")
+        (backup,) = back_up([broker], work / "backups")
+        broker.stop()
+        broker.data = work / "restored"
+        restore = ("restore", backup, broker.data)
+        # The kernel ends the command when a file grows beyond this size.
+        limited = ["prlimit", "--fsize=512", "--core=0", *command(*restore)]
+        assert subprocess.run(limited, capture_output=True, timeout=LIMIT_S, check=False).returncode != 0
+        assert len(digest(broker.data)) > 1
+        ottla("--data-dir", broker.data, code=1, says="contains an unfinished restore")
+        ottla("verify", broker.data, code=2, says="contains an unfinished restore")
+        (broker.data / "key-ring").write_text("not from the backup")
+        before = digest(broker.data)
+        ottla(*restore, code=1, says="key-ring does not belong to the unfinished restore")
+        assert digest(broker.data) == before
+        (broker.data / "key-ring").unlink()
+        with (broker.data / "unfinished-restore").open("w") as mark:
+            fcntl.flock(mark, fcntl.LOCK_EX)
+            ottla(*restore, code=1, says="in use by another restore")
+        ottla(*restore)
+        ottla(*restore, code=1, says="is not empty")
+        ottla("verify", broker.data)
+        broker.start()
+        assert Topics(broker.bootstrap).read("t") == records
 
 
 @pytest.mark.case_name("compacted-since")
