@@ -38,6 +38,9 @@ pub struct UpgradeStatus {
     pub finalized: bool,
     /// True while the cluster writes nothing that the previous release cannot read.
     pub can_roll_back: bool,
+    /// True if the upgrade seems unfinalized but no controller is active, so a finalization may still be committed.
+    #[serde(skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_controller: bool,
     /// Every registered broker and voter, by ascending ID.
     pub nodes: Vec<NodeVersion>,
 }
@@ -65,6 +68,11 @@ impl UpgradeStatus {
 
     /// What remains to be done, in whole sentences; `None` if the upgrade is complete.
     pub fn pending(&self) -> Option<String> {
+        if self.lacks_controller {
+            let unknown = "No controller is active, so it is unknown whether the upgrade is finalized. If `ottla \
+                           upgrade finalize` was run, even unsuccessfully, restore the quorum before you roll back.";
+            return Some(unknown.to_owned());
+        }
         let older = self.nodes.iter().filter(|node| node.level.unwrap_or(0) < self.latest_level);
         let older = older.map(|node| format!("node {}", node.id)).collect::<Vec<_>>().join(", ");
         let next = match older.is_empty() {

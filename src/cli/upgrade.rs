@@ -11,7 +11,7 @@ use ottla_admin::upgrade::UpgradeStatus;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_base::version::OTTLA_VERSION;
-use ottla_client::KafkaClient;
+use ottla_client::{ClientError, KafkaClient};
 use ottla_metadata::gate::levels::NodeLevels;
 use ottla_tools::upgrade;
 
@@ -90,6 +90,11 @@ async fn finalize(client: &KafkaClient, status: &mut UpgradeStatus, is_dry_run: 
         ErrorCode::ClusterAuthorizationFailed => {
             format!("finalizing the upgrade requires Alter permission on the cluster: {error}")
         }
+        _ if !is_dry_run && matches!(error, ClientError::TimedOut { .. } | ClientError::NoResponse { .. }) => format!(
+            "{}. The upgrade may still become finalized. Do not roll back a node until a controller is active and \
+             `ottla upgrade status` allows it",
+            String::from(error)
+        ),
         _ => error.into(),
     })?;
     if is_dry_run {
@@ -98,6 +103,7 @@ async fn finalize(client: &KafkaClient, status: &mut UpgradeStatus, is_dry_run: 
     status.finalized_level = level;
     status.finalized = true;
     status.can_roll_back = false;
+    status.lacks_controller = false;
     Ok(format!("Finalized {OTTLA_VERSION} {level}. You can no longer roll back the nodes to an earlier version."))
 }
 

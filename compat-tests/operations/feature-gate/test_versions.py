@@ -59,6 +59,22 @@ def test_finalizing_is_explicit_and_permanent(tmp_path: Path, way: str) -> None:
         assert (status["finalized_level"], status["finalized"], status["can_roll_back"]) == (LATEST, True, False)
 
 
+def test_no_rollback_is_promised_without_a_controller(tmp_path: Path) -> None:
+    """A finalization in the former leader's log takes effect when the quorum returns."""
+    cluster = OperatedCluster(tmp_path, 3)
+    for node in cluster.nodes:
+        cluster.format(node, "--feature", f"{FEATURE}=0")
+    with cluster:
+        until("a possible rollback", lambda: cluster.upgrade_status()["can_roll_back"])
+        for node in cluster.nodes[1:]:
+            node.kill()
+        until("no promise", lambda: not cluster.upgrade_status()["can_roll_back"])
+        assert "No controller is active" in cluster.ottla("upgrade status")
+        for node in cluster.nodes[1:]:
+            node.start()
+        until("a possible rollback", lambda: cluster.upgrade_status()["can_roll_back"])
+
+
 def test_old_broker_that_is_down_blocks_features(tmp_path: Path) -> None:
     with unfinalized(tmp_path) as cluster:
         node = cluster.entry

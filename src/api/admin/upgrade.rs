@@ -1,5 +1,7 @@
 //! The version of this broker, and the feature levels and capabilities of all nodes.
 
+use std::time::Duration;
+
 use crate::context::Context;
 use ottla_admin::nodes::NodeStatusInquiry;
 use ottla_admin::upgrade::{NodeVersion, UpgradeInquiry, UpgradeReport, UpgradeStatus};
@@ -9,7 +11,12 @@ use ottla_base::version;
 use ottla_metadata::gate::capabilities::Capability;
 use ottla_metadata::local_gate::node_levels;
 use ottla_metadata::{Broker, ClusterImage};
+use ottla_metrics::Condition;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
+
+/// The health checks report a missing controller for a moment after an election, so they are read several times.
+const CONTROLLER_CHECKS: u32 = 5;
+const CONTROLLER_CHECK_PAUSE: Duration = Duration::from_millis(200);
 
 pub(super) async fn report(ctx: &Context, _: UpgradeInquiry) -> Result<UpgradeReport, ApiError> {
     ctx.require(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME)?;
@@ -20,6 +27,7 @@ pub(super) async fn report(ctx: &Context, _: UpgradeInquiry) -> Result<UpgradeRe
     let finalized = levels.finalized >= latest_level;
     // After a restore, the bucket may already have the format that an earlier finalization enabled.
     let is_bucket_unknown = image.tier.owner.other.is_some() && levels.finalized < version::LEVEL_TIER_INDEXES;
+    let lacks_controller = !finalized && lacks_controller(ctx).await;
     let nodes = levels.nodes.iter().map(|(id, level)| NodeVersion {
         id: id.0,
         level: *level,
@@ -34,7 +42,8 @@ pub(super) async fn report(ctx: &Context, _: UpgradeInquiry) -> Result<UpgradeRe
             finalized_level: levels.finalized,
             latest_level,
             finalized,
-            can_roll_back: !finalized && !is_bucket_unknown,
+            can_roll_back: !finalized && !is_bucket_unknown && !lacks_controller,
+            lacks_controller,
             nodes: nodes.collect(),
         },
     })
@@ -47,6 +56,20 @@ async fn voters_seen_by_observer(ctx: &Context) -> Vec<BrokerId> {
         Some(report) => report.await.voters.into_iter().map(BrokerId).collect(),
         None => Vec::new(),
     }
+}
+
+async fn lacks_controller(ctx: &Context) -> bool {
+    for _ in 0..CONTROLLER_CHECKS {
+        let Some(report) = ctx.services.node_reporter.get().and_then(|report| report(NodeStatusInquiry::default()))
+        else {
+            return false;
+        };
+        if report.await.own.conditions.iter().all(|condition| condition.name != Condition::NO_CONTROLLER.name) {
+            return false;
+        }
+        ctx.services.env.sleep(CONTROLLER_CHECK_PAUSE).await;
+    }
+    true
 }
 
 fn capabilities(image: &ClusterImage, broker: &Broker) -> Vec<String> {
