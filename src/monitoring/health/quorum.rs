@@ -85,6 +85,11 @@ impl QuorumView {
         let mut found = Vec::new();
         if me.directory.is_some() && self.own_voter(me).is_none() {
             let details = match self.state.voters.iter().find(|voter| voter.id == me.node) {
+                Some(old) if old.directory.is_zero() => {
+                    "controller.quorum.voters is not set, but the quorum lists this controller as a static voter. \
+                     Restore that setting, or convert the quorum by upgrading kraft.version to 1"
+                        .to_owned()
+                }
                 Some(old) => {
                     format!(
                         "this controller's disk was replaced, but the quorum still lists its old voter entry, {}. \
@@ -245,6 +250,10 @@ mod tests {
         let replaced = OwnIdentity { directory: Some(KafkaUuid(999)), ..ME };
         assert_eq!(conditions(&seen, replaced)[0], "only_observer");
         assert!(seen.voter_behind(replaced, false).is_some() && seen.voter_behind(ME, false).is_some());
+        let mut of_static_quorum = seen.clone();
+        of_static_quorum.state.voters.iter_mut().for_each(|voter| voter.directory = KafkaUuid(0));
+        assert!(seen.findings(replaced)[0].details.contains("disk was replaced"));
+        assert!(of_static_quorum.findings(ME)[0].details.starts_with("controller.quorum.voters is not set"));
         let new = OwnIdentity { node: BrokerId(4), ..replaced };
         assert!(seen.voter_behind(new, false).is_none() && seen.voter_behind(new, true).is_some());
         assert!(seen.has_majority() && !view(&[(0, 10), (5000, 10), (5000, 10)]).has_majority());
