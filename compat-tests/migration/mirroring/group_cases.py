@@ -118,6 +118,46 @@ def test_offsets_of_a_restored_source(work: Path) -> None:
             assert target.ends(topic) == [100]
 
 
+def test_offset_raised_in_another_log(work: Path) -> None:
+    """The mirror never sees the restored source's lower offset. The higher one would skip records of the copy."""
+    topics = ("running", "paused")
+    with stage(work) as (source, target, mirror):
+        (node,) = source.nodes
+        for topic in topics:
+            source.create(topic)
+            source.write(topic, 10)
+        node.signal(signal.SIGSTOP)
+        shutil.copytree(node.data, work / "backup", ignore=shutil.ignore_patterns("*.sock"))
+        node.signal(signal.SIGCONT)
+        for topic in topics:
+            source.write(topic, 90)
+            source.commit("billing", topic, Commit(50))
+        mirror.start()
+        until("the offsets", lambda: [target.position("billing", topic) for topic in topics] == [50, 50])
+        mirror.pause("paused")
+        target.nodes[0].stop()
+        swap_data(node, work / "backup", work / "newer")
+        for topic in topics:
+            source.write(topic, 70, value="other")
+            source.commit("billing", topic, Commit(80))
+        target.nodes[0].start()
+        mirror.await_notice("is not updated until", group="billing")
+        mirror.stop("--force")
+        assert [target.position("billing", topic) for topic in topics] == [50, 50]
+
+
+def test_offset_of_an_empty_partition(work: Path) -> None:
+    """It has no batch to compare, which must delay neither the offset nor its deletion."""
+    with stage(work) as (source, target, mirror):
+        source.create("orders")
+        source.commit("billing", "orders", Commit(0))
+        mirror.start()
+        until("the offset", lambda: target.position("billing", "orders") == 0)
+        done(source.admin.delete_consumer_groups(["billing"]))
+        mirror.stop()
+        until("the deletion", lambda: target.position("billing", "orders") == -1)
+
+
 def test_committed_epochs(work: Path) -> None:
     """An epoch of the source stays. One above the partition's is dropped, since a consumer would wait for it."""
     with stage(work) as (source, target, mirror):

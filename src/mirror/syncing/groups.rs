@@ -92,7 +92,10 @@ impl GroupCopier {
         self.guard.begin_round(&copied_topics(link));
         match self.read(link, round, &mut notices).await {
             Ok(_) => self.write(link, local, round, &mut notices).await,
-            Err(why) => notices.fail(None, why),
+            Err(why) => {
+                self.note_outage();
+                notices.fail(None, why);
+            }
         }
         self.announce_repeats(link, &mut notices).await;
         if !has_stopped_all(link) {
@@ -100,6 +103,11 @@ impl GroupCopier {
         }
         link.status.sync.lock().get_or_insert_default().groups = self.groups.len();
         notices.publish(link)
+    }
+
+    /// See [`OffsetGuard::note_outage`].
+    pub fn note_outage(&mut self) {
+        self.guard.note_outage();
     }
 
     /// The groups of the source, with their offsets in the topics that are copied.

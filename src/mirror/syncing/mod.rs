@@ -141,7 +141,10 @@ impl MirrorSyncer<'_> {
         let view = SourceView::of(link, &link.source, None).await;
         let view = match Notices::of(Area::Source).publish_result(link, view) {
             Ok(view) => view,
-            Err(failure) => return goals.is_stopping.then_some(failure),
+            Err(failure) => {
+                self.groups.note_outage();
+                return goals.is_stopping.then_some(failure);
+            }
         };
         link.status.sync.lock().get_or_insert_default().answered = Some(link.env().now());
         // Both come before a topic is adopted, which would hide that the last one was stopped.

@@ -3,13 +3,15 @@
 //! A restored source has old offsets, which look like a reset, and its later offsets refer to other records. They can
 //! be read before the partition fails, and a paused partition does not fail at all.
 //!
-//! Invariant: an offset is lowered or deleted only after the logs were compared in the same round.
+//! Invariant: an offset is lowered or deleted only after the logs were compared in the same round. To raise it, an
+//! earlier comparison is enough if the partition has been copied without interruption since.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::ends::known_ends;
 use crate::identity::check_last_batches;
 use crate::link::MirrorLink;
+use ottla_admin::mirrors::MirrorState;
 use ottla_base::ids::Offset;
 use ottla_client::{KafkaClient, PartitionName};
 use ottla_metadata::MirroredTopic;
@@ -19,8 +21,12 @@ use ottla_metadata::MirroredTopic;
 pub struct OffsetGuard {
     /// The partitions whose log differed from the copy when the two were last compared.
     diverged: BTreeSet<PartitionName>,
-    /// The partitions in the FAILED state. Some failures leave the source's offsets valid.
-    failed: BTreeSet<PartitionName>,
+    /// The partitions whose log matched, and whose fetchers would have noticed a change since then.
+    trusted: BTreeSet<PartitionName>,
+    /// The topics that are paused or have a failed partition. Some failures leave the source's offsets valid.
+    halted: BTreeSet<String>,
+    /// True for a forced cutover, which raises offsets unless the logs are known to differ.
+    lacks_source: bool,
     /// The comparisons of this round: true if the source is known to have the copied records.
     verdicts: BTreeMap<PartitionName, bool>,
 }
@@ -28,23 +34,27 @@ pub struct OffsetGuard {
 impl OffsetGuard {
     /// Discards the verdicts of the previous round. `topics` are those whose offsets are copied.
     pub fn begin_round(&mut self, topics: &BTreeMap<String, MirroredTopic>) {
+        let halted = topics.iter().filter(|(_, note)| note.state == MirrorState::Paused || !note.failures.is_empty());
+        self.halted = halted.map(|(topic, _)| topic.clone()).collect();
+        self.trusted.retain(|name| topics.contains_key(&name.topic) && !self.halted.contains(&name.topic));
         self.diverged.retain(|name| topics.contains_key(&name.topic));
         self.verdicts.clear();
-        self.failed.clear();
-        for (topic, note) in topics {
-            self.failed.extend(note.failures.keys().map(|index| PartitionName::new(topic, *index)));
-        }
+    }
+
+    /// Called while the source is unavailable, because it may return with other logs.
+    pub fn note_outage(&mut self) {
+        self.trusted.clear();
     }
 
     /// The guard for a forced cutover, which cannot compare logs.
     pub fn without_source(&self) -> OffsetGuard {
-        OffsetGuard { diverged: self.diverged.clone(), ..OffsetGuard::default() }
+        OffsetGuard { diverged: self.diverged.clone(), lacks_source: true, ..OffsetGuard::default() }
     }
 
     /// True if an offset must not change from `here` to `new`. `None` is no offset.
     pub fn holds(&self, name: &PartitionName, here: Option<Offset>, new: Option<Offset>) -> bool {
-        let is_doubtful = new < here || self.failed.contains(name) || self.diverged.contains(name);
-        new != here && is_doubtful && self.verdicts.get(name) != Some(&true)
+        let may_rise = if self.lacks_source { !self.diverged.contains(name) } else { self.trusted.contains(name) };
+        (new < here || (new > here && !may_rise)) && self.verdicts.get(name) != Some(&true)
     }
 
     /// Compares the logs of these partitions with the source's, once in each round.
@@ -56,21 +66,34 @@ impl OffsetGuard {
         let names = Vec::from_iter(names);
         let copied = known_ends(local, &names).await;
         let at_source = known_ends(&link.source, &names).await;
-        let batches = check_last_batches(link, local, Vec::from_iter(copied.clone())).await;
+        let written = copied.iter().filter(|(_, end)| **end > 0).map(|(name, end)| (name.clone(), *end));
+        let batches = check_last_batches(link, local, written.collect()).await;
         for name in names {
             // The comparison of batches accepts a source that ends before the batch.
             let is_shorter = at_source.get(&name).zip(copied.get(&name)).map(|(source, copy)| source < copy);
             let is_same = match (is_shorter, batches.get(&name)) {
+                _ if copied.get(&name) == Some(&0) => Some(true),
                 (Some(true), _) | (_, Some(Ok(false))) => Some(false),
                 (Some(false), Some(Ok(true))) => Some(true),
                 _ => None,
             };
-            match is_same {
-                Some(true) => drop(self.diverged.remove(&name)),
-                Some(false) => drop(self.diverged.insert(name.clone())),
-                None => {}
-            }
-            self.verdicts.insert(name, is_same == Some(true));
+            self.note_verdict(name, is_same);
         }
+    }
+
+    /// `is_same` is `None` if the comparison failed.
+    fn note_verdict(&mut self, name: PartitionName, is_same: Option<bool>) {
+        self.trusted.remove(&name);
+        match is_same {
+            Some(true) => {
+                self.diverged.remove(&name);
+                if !self.halted.contains(&name.topic) {
+                    self.trusted.insert(name.clone());
+                }
+            }
+            Some(false) => drop(self.diverged.insert(name.clone())),
+            None => {}
+        }
+        self.verdicts.insert(name, is_same == Some(true));
     }
 }
