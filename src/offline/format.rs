@@ -18,7 +18,7 @@ use ottla_metadata::{Member, MemberEndpoint, MetadataRecord, VoterId};
 use ottla_peer::Address;
 use ottla_storage::dirs::{Identity, LockedDir, NotTaken};
 use ottla_storage::meta_store::RocksMetaStore;
-use ottla_storage::survey::Survey;
+use ottla_storage::survey::{Survey, UNFINISHED_RESTORE};
 
 const KRAFT_VERSION: &str = "kraft.version";
 
@@ -122,8 +122,11 @@ pub fn format_with_keys(env: &Env, request: &FormatRequest, keys: &KeySettings) 
     Ok(text)
 }
 
-/// The directory that holds the metadata, or else the first that the settings name.
+/// The directory that holds the metadata, or else the first that the settings name. Unknown during a restore.
 fn metadata_home(directories: &[PathBuf]) -> Result<Option<&PathBuf>, String> {
+    if let Some(path) = directories.iter().find(|path| path.join(UNFINISHED_RESTORE).exists()) {
+        return Err(format!("{}: contains an unfinished restore. Run `ottla restore` again", path.display()));
+    }
     for path in directories {
         if Survey::of(path).map_err(|failure| format!("{}: {failure}", path.display()))?.has_metadata {
             return Ok(Some(path));

@@ -44,9 +44,12 @@ pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
     for (source, target) in &pairs {
         put_back(source, target).map_err(|error| failed(target, error))?;
     }
+    // Nothing slow comes between the removals: a restore that is interrupted there needs empty directories again.
     for target in targets {
-        let unmarked = fs::remove_file(target.join(UNFINISHED_RESTORE));
-        unmarked.and_then(|()| File::open(target)?.sync_all()).map_err(|error| failed(target, error))?;
+        fs::remove_file(target.join(UNFINISHED_RESTORE)).map_err(|error| failed(target, error))?;
+    }
+    for target in targets {
+        File::open(target).and_then(|directory| directory.sync_all()).map_err(|error| failed(target, error))?;
     }
     Ok(manifest)
 }

@@ -20,7 +20,7 @@ from confluent_kafka.admin import (AclBinding, AclOperation, AclPermissionType, 
 
 from harness import load
 from harness.broker import Broker, Target, free_ports
-from harness.cluster import Cluster
+from harness.cluster import CLUSTER_ID, Cluster
 from harness.reading import to_the_end
 from harness.stores import SECRET, Stores
 from harness.waiting import LIMIT_S, until
@@ -351,6 +351,8 @@ def test_interrupted_node_restore(work: Path) -> None:
         assert len(digest(broker.data)) > 1
         ottla("--data-dir", broker.data, code=1, says="contains an unfinished restore")
         ottla("verify", broker.data, code=2, says="contains an unfinished restore")
+        ottla("storage", "format", "--cluster-id", CLUSTER_ID, "--ignore-formatted", "--data-dir", broker.data, code=1,
+              says="contains an unfinished restore")
         (broker.data / "key-ring").write_text("not from the backup")
         before = digest(broker.data)
         ottla(*restore, code=1, says="key-ring does not belong to the unfinished restore")
