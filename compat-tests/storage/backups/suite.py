@@ -351,7 +351,7 @@ def test_interrupted_node_restore(work: Path) -> None:
         assert len(digest(broker.data)) > 1
         ottla("--data-dir", broker.data, code=1, says="contains an unfinished restore")
         ottla("verify", broker.data, code=2, says="contains an unfinished restore")
-        ottla("storage", "format", "--cluster-id", CLUSTER_ID, "--ignore-formatted", "--data-dir", broker.data, code=1,
+        ottla("storage", "format", "--cluster-id", CLUSTER_ID, "--standalone", "--data-dir", broker.data, code=1,
               says="contains an unfinished restore")
         (broker.data / "key-ring").write_text("not from the backup")
         before = digest(broker.data)
