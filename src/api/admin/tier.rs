@@ -1,5 +1,7 @@
 //! What the partitions that this broker leads have in the tier, and whether they are encrypted; and rebuilds.
 
+use std::time::Duration;
+
 use crate::context::Context;
 use crate::tier_survey::{survey_bucket, survey_tier};
 use ottla_admin::tier::{RebuildProgress, RebuildTier, TierInquiry, TierReport};
@@ -15,6 +17,10 @@ use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 const REBUILT_RUN_BYTES: u64 = 400;
 /// A rebuild lists all runs in the metadata until they are indexed again. More would not fit into a restore point.
 const REBUILT_RUNS_MAX: u64 = 20_000_000;
+/// How often the start of a rebuild is retried after the claim on the bucket has changed.
+const START_RETRIES: u32 = 5;
+/// How long this broker's metadata may take to show such a change.
+const RENEWAL_WAIT: Duration = Duration::from_secs(1);
 
 pub(super) async fn answer(ctx: &Context, asked: TierInquiry) -> Result<TierReport, ApiError> {
     let may_describe = |topic: &str| ctx.may(Operation::Describe, ResourceType::Topic, topic);
@@ -36,38 +42,59 @@ pub(super) async fn answer(ctx: &Context, asked: TierInquiry) -> Result<TierRepo
 
 pub(super) async fn rebuild(ctx: &Context, asked: RebuildTier) -> Result<RebuildProgress, ApiError> {
     ctx.require(Operation::Alter, ResourceType::Cluster, CLUSTER_NAME)?;
-    let (metadata, invalid) = (&ctx.services.metadata, |why| ApiError::new(ErrorCode::InvalidRequest, why));
     ctx.services.partitions.replication().tier().ok_or_else(|| invalid("ottla.tier.url is not set on this broker"))?;
-    let image = metadata.image();
-    let standing = TierStanding::of(&image);
-    if asked.starts && !matches!(standing, TierStanding::Rebuilding(_)) {
-        if matches!(standing, TierStanding::Adopted(_)) {
-            return Err(invalid(
-                "cannot rebuild the manifest: this cluster has not finished taking over the tiered storage bucket. Run \
-                 `ottla status` to see why",
-            ));
+    let (mut images, mut retries_left) = (ctx.services.metadata.watch(), START_RETRIES);
+    let mut image = ctx.services.metadata.image();
+    while asked.starts
+        && let Err(why) = start_rebuild(ctx, &image).await
+    {
+        // The cluster renews its claim on the bucket, for example at startup. That invalidates the request.
+        let renewed = images.wait_for(|newer| newer.tier.owner != image.tier.owner);
+        let is_renewed = ctx.services.env.timeout(RENEWAL_WAIT, renewed).await.is_some_and(|seen| seen.is_ok());
+        if !is_renewed || retries_left == 0 {
+            return Err(why);
         }
-        check_features(metadata, [&TIER_INDEXES])?;
-        if !image.tier.is_used() {
-            return Err(invalid(
-                "there is no manifest to rebuild: this cluster has never used the tiered storage bucket. If the bucket \
-                 belongs to a lost cluster, restore that cluster with `ottla restore-cluster`",
-            ));
-        }
-        check_rebuild_fits(&image, ctx.services.env.memory().shares().limit_bytes)?;
-        let before = image.tier.owner;
-        let after = TierOwner { other: before.other.or(Some(before.generation)), ..before };
-        let start = ctx.administer(move |services, log| async move {
-            let standing = TierStanding::Rebuilding(standing.awaits_manifest());
-            change_manifest(&services.metadata, ManifestChange::Standing { before, after, standing }).await?;
-            log.note(format_args!("started rebuilding the tiered storage manifest"));
-            Ok::<_, ApiError>(())
-        });
-        start.await?;
+        retries_left -= 1;
+        image = ctx.services.metadata.image();
     }
-    let image = metadata.image();
+    let image = ctx.services.metadata.image();
     let missing_ranges = TierNote::MissingRanges.get(&image).unwrap_or(0).unsigned_abs();
     Ok(RebuildProgress { is_running: matches!(TierStanding::of(&image), TierStanding::Rebuilding(_)), missing_ranges })
+}
+
+/// Does nothing if a rebuild is running. Fails if the bucket's ownership has changed since `image`.
+async fn start_rebuild(ctx: &Context, image: &ClusterImage) -> Result<(), ApiError> {
+    let standing = TierStanding::of(image);
+    if matches!(standing, TierStanding::Rebuilding(_)) {
+        return Ok(());
+    }
+    if matches!(standing, TierStanding::Adopted(_)) {
+        return Err(invalid(
+            "cannot rebuild the manifest: this cluster has not finished taking over the tiered storage bucket. Run \
+             `ottla status` to see why",
+        ));
+    }
+    check_features(&ctx.services.metadata, [&TIER_INDEXES])?;
+    if !image.tier.is_used() {
+        return Err(invalid(
+            "there is no manifest to rebuild: this cluster has never used the tiered storage bucket. If the bucket \
+             belongs to a lost cluster, restore that cluster with `ottla restore-cluster`",
+        ));
+    }
+    check_rebuild_fits(image, ctx.services.env.memory().shares().limit_bytes)?;
+    let before = image.tier.owner;
+    let after = TierOwner { other: before.other.or(Some(before.generation)), ..before };
+    let start = ctx.administer(move |services, log| async move {
+        let standing = TierStanding::Rebuilding(standing.awaits_manifest());
+        change_manifest(&services.metadata, ManifestChange::Standing { before, after, standing }).await?;
+        log.note(format_args!("started rebuilding the tiered storage manifest"));
+        Ok::<_, ApiError>(())
+    });
+    start.await
+}
+
+fn invalid(why: &str) -> ApiError {
+    ApiError::new(ErrorCode::InvalidRequest, why)
 }
 
 /// A rebuild cannot be cancelled, and tiered topics reject writes until it ends. So one that cannot end must not start.
