@@ -8,40 +8,26 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures_util::future::join_all;
-use tokio::time::Instant;
 
 use super::access::has_stopped_all;
-use super::ends::{PartitionEnds, known_ends};
+use super::ends::known_ends;
 use super::notices::{Area, Notices};
 use super::offset_guard::OffsetGuard;
+use super::offset_writer::{GroupRound, LeftOffsets, OffsetWriter, SeenGroup};
 use super::topic_settings::alter;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::Offset;
 use ottla_base::phrases::counted;
 use ottla_base::sabotage;
 use ottla_client::migration::share_positions;
-use ottla_client::{
-    ClientError, ConfigResource, ConfigSource, GroupFamily, GroupListing, KafkaClient, PartitionName, StoredCommit,
-    StoredCommits,
-};
-use ottla_metadata::{ClusterImage, MirroredTopic, ResourceKind};
+use ottla_client::{ConfigResource, ConfigSource, GroupFamily, KafkaClient, StoredCommits};
+use ottla_metadata::{MirroredTopic, ResourceKind};
 
 const GROUPS_AT_ONCE: usize = 64;
 const RESOLVE: &str = "To use the source's offsets, stop the group's members in this cluster and run `ottla groups \
                        delete`. To keep this cluster's offsets, use --alter to add the group to groups.exclude";
-
-/// Which copy of the offsets this is.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub enum GroupRound {
-    Ordinary,
-    /// Before a stop: every group is compared, and none may have offsets in an open transaction.
-    Last,
-    /// At a stop without the source: no offset lies beyond the end of its copy.
-    Forced,
-}
 
 /// What this broker has seen of the source's groups.
 #[derive(Default)]
@@ -50,32 +36,6 @@ pub struct GroupCopier {
     /// The ids of the copies. The offsets of one that is made anew have gone with it.
     topics: BTreeSet<u128>,
     guard: OffsetGuard,
-}
-
-struct SeenGroup {
-    listing: GroupListing,
-    /// Of the topics that are copied.
-    commits: StoredCommits,
-    /// What this task has last committed here.
-    written: PartitionEnds,
-    /// Earlier commits that the copy had not reached. One that always lags would never reach the newest.
-    awaited: StoredCommits,
-    /// When all of them were last found here, or committed; `None` if one has changed since.
-    settled: Option<Instant>,
-}
-
-impl SeenGroup {
-    fn new(listing: GroupListing) -> SeenGroup {
-        let (commits, written, awaited) = Default::default();
-        SeenGroup { listing, commits, written, awaited, settled: None }
-    }
-
-    /// The partitions for which `guard` holds back a change of the offsets `here`.
-    fn held_by(&self, guard: &OffsetGuard, here: &PartitionEnds) -> Vec<PartitionName> {
-        let new = |name| self.commits.get(name).map(|commit| commit.offset);
-        let names = self.commits.keys().chain(self.written.keys());
-        names.filter(|name| guard.holds(name, here.get(*name).copied(), new(*name))).cloned().collect()
-    }
 }
 
 impl GroupCopier {
@@ -288,171 +248,6 @@ impl GroupCopier {
     }
 }
 
-/// What becomes of one offset of the source.
-#[derive(PartialEq, Eq, Debug)]
-enum OffsetFate {
-    Commit(Offset),
-    /// The group is further here.
-    Keep,
-    Wait,
-}
-
-/// `own` is the offset that the group itself has committed here, and `end` that of the copy, if it is known.
-fn fate(source: Offset, own: Option<Offset>, end: Option<Offset>, round: GroupRound) -> OffsetFate {
-    match (end, round) {
-        _ if own > Some(source) => OffsetFate::Keep,
-        (Some(end), GroupRound::Forced) => OffsetFate::Commit(source.min(end)),
-        // The copy is complete, so such an offset lies beyond the end at the source too.
-        (Some(_), GroupRound::Last) => OffsetFate::Commit(source),
-        (Some(end), GroupRound::Ordinary) if source <= end => OffsetFate::Commit(source),
-        _ => OffsetFate::Wait,
-    }
-}
-
-/// Commits offsets in this cluster, in one round.
-struct OffsetWriter<'a> {
-    local: &'a KafkaClient,
-    image: &'a ClusterImage,
-    ends: PartitionEnds,
-    /// The groups that have had members here, and the topics that are stopping.
-    joined: BTreeSet<String>,
-    stopping: BTreeSet<String>,
-    round: GroupRound,
-}
-
-/// The partitions for which a group has not got the offset of the source.
-#[derive(Default)]
-struct LeftOffsets {
-    waiting: Vec<PartitionName>,
-    /// See [`OffsetGuard::holds`].
-    held: Vec<PartitionName>,
-    /// By topic, why the group keeps another offset here.
-    kept: BTreeMap<String, String>,
-}
-
-impl OffsetWriter<'_> {
-    fn round_of(&self, name: &PartitionName) -> GroupRound {
-        if self.stopping.contains(&name.topic) { self.round } else { GroupRound::Ordinary }
-    }
-
-    /// The offsets that a group has in this cluster.
-    async fn stored(&self, listing: &GroupListing) -> Result<PartitionEnds, ClientError> {
-        match self.local.offsets_of_group(listing).await {
-            Err(why) if why.code() == ErrorCode::GroupIdNotFound => Ok(PartitionEnds::new()),
-            kept => Ok(kept?.into_iter().map(|(name, kept)| (name, kept.offset)).collect()),
-        }
-    }
-
-    /// Deletes the offsets that the source no longer has, unless the group has moved them here. Returns those that
-    /// `guard` holds.
-    async fn delete_gone(
-        &self,
-        seen: &mut SeenGroup,
-        here: &PartitionEnds,
-        guard: &OffsetGuard,
-    ) -> Result<Vec<PartitionName>, ClientError> {
-        // The last round does not learn of all offsets of the topics that go on.
-        let is_gone = |name: &PartitionName| !seen.commits.contains_key(name) && self.round_of(name) == self.round;
-        let unmoved = seen.written.iter().filter(|(name, offset)| is_gone(name) && here.get(*name) == Some(*offset));
-        let (held, unmoved): (BTreeSet<_>, BTreeSet<_>) =
-            unmoved.map(|(name, _)| name.clone()).partition(|name| guard.holds(name, here.get(name).copied(), None));
-        if !unmoved.is_empty() && seen.listing.family != GroupFamily::Share {
-            // It is refused for a partition that members read here, and they keep it.
-            self.local.delete_offsets(&seen.listing.id, &Vec::from_iter(unmoved)).await?;
-        }
-        seen.written.retain(|name, _| !is_gone(name) || held.contains(name));
-        Ok(Vec::from_iter(held))
-    }
-
-    /// Decides which of a group's offsets to commit, and which to leave as they are `here`.
-    fn plan(&self, seen: &mut SeenGroup, here: &PartitionEnds, guard: &OffsetGuard) -> (StoredCommits, LeftOffsets) {
-        let (id, is_share) = (&seen.listing.id, seen.listing.family == GroupFamily::Share);
-        let (mut commits, mut left) = (StoredCommits::new(), LeftOffsets::default());
-        for (name, newest) in &seen.commits {
-            let (here, end) = (here.get(name).copied(), self.ends.get(name).copied());
-            // The mirror's own commit makes a share group look as if it had had members.
-            let written = seen.written.get(name).copied();
-            let is_own =
-                |here: &Offset| written.as_ref().map_or(!is_share && self.joined.contains(id), |it| it != here);
-            let decide = |commit: &StoredCommit| fate(commit.offset, here.filter(is_own), end, self.round_of(name));
-            let earlier = seen.awaited.remove(name).filter(|earlier| earlier.offset <= newest.offset);
-            let mut commit = newest;
-            if decide(newest) == OffsetFate::Wait {
-                left.waiting.push(name.clone());
-                commit = earlier.as_ref().unwrap_or(newest);
-                let awaited = if decide(commit) == OffsetFate::Wait { commit } else { newest };
-                seen.awaited.insert(name.clone(), awaited.clone());
-            }
-            let is_clamped = self.round == GroupRound::Forced && here > end;
-            match decide(commit) {
-                OffsetFate::Commit(offset) if !is_clamped && guard.holds(name, here, Some(offset)) => {
-                    left.held.push(name.clone());
-                }
-                // Setting its start again would make a share group forget what it has completed behind it.
-                OffsetFate::Commit(offset) if is_share && here == Some(offset) => {
-                    seen.written.insert(name.clone(), offset);
-                }
-                OffsetFate::Commit(offset) => {
-                    // A consumer would wait for an epoch that this cluster has not reached.
-                    let own = self.image.topics.by_name(&name.topic).and_then(|it| it.partition(name.partition));
-                    let is_known =
-                        |epoch: &i32| offset == commit.offset && own.is_some_and(|own| *epoch < own.leader_epoch);
-                    let (leader_epoch, metadata) = (commit.leader_epoch.filter(is_known), commit.metadata.clone());
-                    commits.insert(name.clone(), StoredCommit { offset, leader_epoch, metadata });
-                }
-                OffsetFate::Keep => {
-                    let (here, source) = (here.unwrap_or(-1), commit.offset);
-                    let why = format!("the offset for {name} is {here} in this cluster but {source} at the source");
-                    left.kept.insert(name.topic.clone(), why);
-                }
-                OffsetFate::Wait => {}
-            }
-        }
-        (commits, left)
-    }
-
-    async fn commit(
-        &self,
-        seen: &mut SeenGroup,
-        here: Result<PartitionEnds, ClientError>,
-        guard: &OffsetGuard,
-    ) -> Result<LeftOffsets, (ErrorCode, String)> {
-        let failed = |why: ClientError| (why.code(), String::from(why));
-        let here = here.map_err(failed)?;
-        let undeleted = self.delete_gone(seen, &here, guard).await.map_err(failed)?;
-        let (commits, mut left) = self.plan(seen, &here, guard);
-        left.held.extend(undeleted);
-        let (id, is_share) = (&seen.listing.id, seen.listing.family == GroupFamily::Share);
-        let offsets: PartitionEnds = commits.iter().map(|(name, it)| (name.clone(), it.offset)).collect();
-        // If the answer is lost, what is found here later may be either one.
-        seen.written.retain(|name, _| !offsets.contains_key(name));
-        let codes = match is_share {
-            _ if commits.is_empty() => return Ok(left),
-            true => self.local.alter_share_offsets(id, &offsets).await,
-            false => self.local.alter_commits(id, &commits).await,
-        };
-        let rejected = match codes {
-            Ok(codes) => codes
-                .into_iter()
-                .find(|(_, code)| code.is_error())
-                .map(|(name, code)| (code, format!("this cluster returned {} for {name}", code.name()))),
-            Err(why) => Some(failed(why)),
-        };
-        match rejected {
-            Some((ErrorCode::UnknownMemberId | ErrorCode::NonEmptyGroup, _)) => {
-                let differing = offsets.iter().filter(|(name, offset)| here.get(*name) != Some(*offset));
-                let why = |name| format!("cannot copy the offset for {name}: the group has members in this cluster");
-                left.kept.extend(differing.map(|(name, _)| (name.topic.clone(), why(name))));
-                return Ok(left);
-            }
-            Some(failure) => return Err(failure),
-            None => {}
-        }
-        seen.written.extend(offsets);
-        Ok(left)
-    }
-}
-
 /// A source before Kafka 4.1 does not list the groups that have settings.
 async fn copy_settings(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices) -> Result<(), String> {
     let listed = match link.source.list_config_resources(&ConfigResource::Group(String::new())).await {
@@ -489,20 +284,4 @@ fn copied_topics(link: &MirrorLink) -> BTreeMap<String, MirroredTopic> {
 
 fn about(group: &str, text: String) -> MirrorNotice {
     MirrorNotice { group: Some(group.to_owned()), ..Area::Groups.error(None, text) }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::OffsetFate::{Commit, Keep, Wait};
-    use super::*;
-
-    #[test]
-    fn an_offset_waits_for_the_copy_and_leaves_the_progress_of_its_group_here() {
-        let ordinary = |source, own, end| fate(source, own, end, GroupRound::Ordinary);
-        assert_eq!([9, 10, 11].map(|source| ordinary(source, None, Some(10))), [Commit(9), Commit(10), Wait]);
-        assert_eq!(ordinary(5, None, None), Wait, "the end is not known");
-        assert_eq!([5, 9].map(|source| ordinary(source, Some(8), Some(10))), [Keep, Commit(9)]);
-        assert_eq!(fate(12, Some(8), Some(10), GroupRound::Last), Commit(12));
-        assert_eq!(fate(12, Some(8), Some(10), GroupRound::Forced), Commit(10));
-    }
 }
