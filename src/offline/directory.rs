@@ -2,6 +2,7 @@
 
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::{fs, io};
 
 use ottla_base::ids::{TopicIdPartition, internal_topics};
 use ottla_config::Config;
@@ -14,6 +15,8 @@ use ottla_storage::findings::Finding;
 use ottla_storage::survey::{UNFINISHED_IMPORT, UNFINISHED_RESTORE};
 
 const AGAIN: &str = "Run `ottla import` or `ottla restore-cluster` again";
+/// The entries that an otherwise empty data directory may have.
+pub(super) const HARMLESS: [&str; 2] = [".lock", "lost+found"];
 
 /// The data directories that `paths` name: themselves, or those in a backup.
 pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
@@ -28,14 +31,24 @@ pub(super) fn directories(paths: &[PathBuf]) -> Result<Vec<PathBuf>, String> {
         if path.join(UNFINISHED_IMPORT).exists() {
             return Err(format!("{}: contains an unfinished import. {AGAIN}", path.display()));
         }
-        if path.join(UNFINISHED_RESTORE).exists() {
-            return Err(format!("{}: contains an unfinished restore. Run `ottla restore` again", path.display()));
-        }
+        check_restore_finished(path)?;
         if !path.join("records").is_dir() && !path.join("meta.properties").is_file() {
             return Err(format!("{}: not a data directory (meta.properties is missing)", path.display()));
         }
     }
     Ok(found)
+}
+
+pub(super) fn check_restore_finished(path: &Path) -> Result<(), String> {
+    if path.join(UNFINISHED_RESTORE).exists() {
+        return Err(format!("{}: contains an unfinished restore. Run `ottla restore` again", path.display()));
+    }
+    Ok(())
+}
+
+/// Deletes a file, or a directory with its contents.
+pub(super) fn remove(path: &Path) -> io::Result<()> {
+    if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
 }
 
 /// True if one of these data directories or backups needs keys.

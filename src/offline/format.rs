@@ -8,6 +8,7 @@ use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use super::credentials::scram_record;
+use super::directory::check_restore_finished;
 use super::features::{self, Feature, METADATA_VERSION, version_name};
 use ottla_base::env::Env;
 use ottla_base::ids::{BrokerId, KafkaUuid};
@@ -18,7 +19,7 @@ use ottla_metadata::{Member, MemberEndpoint, MetadataRecord, VoterId};
 use ottla_peer::Address;
 use ottla_storage::dirs::{Identity, LockedDir, NotTaken};
 use ottla_storage::meta_store::RocksMetaStore;
-use ottla_storage::survey::{Survey, UNFINISHED_RESTORE};
+use ottla_storage::survey::Survey;
 
 const KRAFT_VERSION: &str = "kraft.version";
 
@@ -124,9 +125,7 @@ pub fn format_with_keys(env: &Env, request: &FormatRequest, keys: &KeySettings) 
 
 /// The directory that holds the metadata, or else the first that the settings name. Unknown during a restore.
 fn metadata_home(directories: &[PathBuf]) -> Result<Option<&PathBuf>, String> {
-    if let Some(path) = directories.iter().find(|path| path.join(UNFINISHED_RESTORE).exists()) {
-        return Err(format!("{}: contains an unfinished restore. Run `ottla restore` again", path.display()));
-    }
+    directories.iter().try_for_each(|path| check_restore_finished(path))?;
     for path in directories {
         if Survey::of(path).map_err(|failure| format!("{}: {failure}", path.display()))?.has_metadata {
             return Ok(Some(path));

@@ -8,13 +8,12 @@ use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
 
+use super::directory::{HARMLESS, remove};
 use ottla_storage::backups::{self, Manifest};
 use ottla_storage::dirs::RESTORED;
 use ottla_storage::survey::UNFINISHED_RESTORE;
 
 const IDENTITY: &str = "meta.properties";
-/// What a repeated restore leaves in place.
-const KEPT: [&str; 3] = [UNFINISHED_RESTORE, ".lock", "lost+found"];
 
 /// Restores the backup in `folder` to `targets`: one for each of its directories, each new, empty or unfinished.
 pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
@@ -87,7 +86,7 @@ fn leftovers(source: &Path, target: &Path) -> io::Result<Vec<PathBuf>> {
     for entry in fs::read_dir(target)? {
         let name = entry?.file_name();
         let is_copy = match name.to_str() {
-            Some(name) if KEPT.contains(&name) => continue,
+            Some(name) if name == UNFINISHED_RESTORE || HARMLESS.contains(&name) => continue,
             // Another identity is that of a broker from before the mark existed, which has run here since.
             Some(IDENTITY) => fs::read(source.join(IDENTITY))?.starts_with(&fs::read(target.join(IDENTITY))?),
             _ => name == RESTORED || source.join(&name).exists(),
@@ -122,7 +121,7 @@ fn take(source: &Path, target: &Path) -> io::Result<File> {
     mark.sync_all()?;
     File::open(target)?.sync_all()?;
     for old in leftovers(source, target)? {
-        if old.is_dir() { fs::remove_dir_all(old) } else { fs::remove_file(old) }?;
+        remove(&old)?;
     }
     Ok(mark)
 }

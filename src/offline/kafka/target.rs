@@ -9,6 +9,7 @@ use std::path::{Path, PathBuf};
 
 use super::log_dir::UNFINISHED_EXPORT;
 use super::transfer::{Transfer, at};
+use crate::directory::{HARMLESS, remove};
 use ottla_base::env::Env;
 use ottla_base::memory::MemoryShares;
 use ottla_base::system::volume_space;
@@ -20,9 +21,6 @@ use ottla_storage::survey::UNFINISHED_IMPORT;
 
 /// Batches that may wait for the disk of each target. More would take memory, and keep the disk no busier.
 const WRITE_QUEUE_BYTES: usize = 32 << 20;
-
-/// What an empty directory may have.
-const HARMLESS: [&str; 2] = [".lock", "lost+found"];
 
 /// Says that a run has not finished.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -172,10 +170,6 @@ fn contents(path: &Path, mark: UnfinishedMark) -> io::Result<Vec<PathBuf>> {
     let mut paths = entries.map(|entry| Ok(entry?.path())).collect::<io::Result<Vec<_>>>()?;
     paths.retain(|path| !path.ends_with(mark.name()) && !HARMLESS.iter().any(|name| path.ends_with(name)));
     Ok(paths)
-}
-
-fn remove(path: &Path) -> io::Result<()> {
-    if path.is_dir() { fs::remove_dir_all(path) } else { fs::remove_file(path) }
 }
 
 /// True if one directory is the other, or below it. The target need not exist.
