@@ -95,6 +95,7 @@ need_rust() {
     die "Rust $wanted or newer is required, found $have_now. With rustup: rustup update stable"
   fi
   keep_rocksdb
+  claim_target_directory
 }
 
 # What most compatibility suites need beyond the build. A suite that lacks a tool reports that it could not run.
@@ -163,6 +164,18 @@ keep_rocksdb() {
   else
     say "$crate has changed: give it a version that ends with +$sum"
   fi
+}
+
+# Makes Cargo recompile the crates of this repository if another clone used the target directory last. Cargo compares only
+# the dates of files, so it would otherwise reuse crates that it compiled from the other clone's sources.
+claim_target_directory() {
+  local record=$CARGO_TARGET_DIR/last-clone
+  if [ -f "$record" ] && [ "$(<"$record")" != "$root" ]; then
+    say "Ottla's crates will be recompiled, because $(<"$record") was the last to use $CARGO_TARGET_DIR"
+    rm -f "$CARGO_TARGET_DIR"/{,*/}release/.fingerprint/{ottla,base2histogram}-*/dep-*
+  fi
+  mkdir -p "$CARGO_TARGET_DIR"
+  printf '%s\n' "$root" >"$record"
 }
 
 # Builds the broker.

@@ -1,4 +1,4 @@
-"""scripts/test and scripts/build-commit, in a small repository in which builds, checks and installations are stubs."""
+"""scripts/test, scripts/build-commit and lib.sh in small repositories, with stubs for the slow steps."""
 
 import os
 import re
@@ -89,3 +89,22 @@ def test_commit_is_built_once_and_separately(clone: Path) -> None:
     assert Path(shell(clone, "scripts/build-commit HEAD").strip()).read_text() == "committed"
     assert not (release / "ottla").exists()
     assert "has no commit" in shell(clone, "scripts/build-commit 1234567", 1)
+
+
+def test_clones_that_share_a_target_directory_run_their_own_code(tmp_path: Path) -> None:
+    manifest = '[package]\nname = "ottla"\nedition = "2024"\nrust-version = "1.85"\n'
+    for name in ("older", "newer"):
+        (tmp_path / name / "src").mkdir(parents=True)
+        (tmp_path / name / "src/main.rs").write_text(f'fn main() {{ print!("{name}") }}')
+        (tmp_path / name / "Cargo.toml").write_text(manifest)
+        (tmp_path / name / "scripts").mkdir()
+        shutil.copy(SCRIPTS / "lib.sh", tmp_path / name / "scripts")
+
+    def run(name: str) -> subprocess.CompletedProcess[str]:
+        command = "source scripts/lib.sh && keep_rocksdb() { :; } && need_rust && cargo run --release --offline"
+        env = {**os.environ, "CARGO_TARGET_DIR": str(tmp_path / "target")}
+        return subprocess.run(["bash", "-c", command], cwd=tmp_path / name, env=env, capture_output=True, text=True,
+                              check=True)
+
+    assert [run(name).stdout for name in ("newer", "older", "newer")] == ["newer", "older", "newer"]
+    assert "Compiling" not in run("newer").stderr
