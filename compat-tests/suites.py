@@ -8,7 +8,7 @@ from pathlib import Path
 
 from harness import nginx, toolchain
 from runner.folders import folder_of
-from runner.preparation import every_file, pytest_folder, pytest_in_namespaces
+from runner.preparation import every_file, pytest_folder, pytest_in_namespaces, with_releases
 from runner.suite import Program
 
 HERE = Path(__file__).resolve().parent
@@ -220,7 +220,8 @@ def testcontainers(options: Namespace) -> list[Program]:
 def console(options: Namespace) -> list[Program]:
     toolchain.need("chromium")
     axe = toolchain.node_modules(folder_of("console")) / "axe-core" / "axe.min.js"
-    return [replace(program, env={"OTTLA_AXE": str(axe)}) for program in pytest_folder("console")(options)]
+    programs = with_releases(pytest_folder("console"), cases="cost_of_facts", full=True)(options)
+    return [replace(program, env={**program.env, "OTTLA_AXE": str(axe)}) for program in programs]
 
 
 def behind_nginx(options: Namespace) -> list[Program]:
