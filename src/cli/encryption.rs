@@ -77,7 +77,7 @@ enum EncryptionVerb {
         #[arg(long, short)]
         topic: Option<String>,
 
-        /// Destroy the encryption keys of all deleted topics. Use instead of --topic
+        /// Destroy the encryption keys of the 10,000 most recently deleted topics. Use instead of --topic
         #[arg(long)]
         deleted: bool,
     },
@@ -118,7 +118,7 @@ impl EncryptionArgs {
             }
             if let Some(price) = price {
                 print_error(price);
-                let whose = if topic.is_empty() { "all deleted topics" } else { topic };
+                let whose = if topic.is_empty() { "deleted topics" } else { topic };
                 let cluster = self.shared.client.cluster_name();
                 confirm(&format!("Retire the encryption keys of {whose} in {cluster}?"), self.shared.yes)?;
             }

@@ -199,7 +199,9 @@ def test_deleted_topic(work: Path) -> None:
         ottla(work, "backup", "--data-dir", broker.data, work / "backup")
         site.admin.delete_topics(["t"])["t"].result()
         assert PLANTED.decode() in dump(work, work / "backup", broker)
-        assert len(site.order("encryption", "retire", "--deleted")["nodes"][0][1]["keys_destroyed"]) == 1
+        receipt = json.loads(site.run("encryption", "retire", "--deleted", "--json", "--yes"))
+        assert len(receipt["order"]["nodes"][0][1]["keys_destroyed"]) == 1
+        assert "10,000 other topics have been deleted" in " ".join(receipt["out_of_reach"])
         assert PLANTED.decode() not in dump(work, work / "backup", broker, says="which was retired")
         broker.kill()
         broker.start()
