@@ -170,12 +170,12 @@ keep_rocksdb() {
 # the dates of files, so it would otherwise reuse crates that it compiled from the other clone's sources.
 claim_target_directory() {
   local record=$CARGO_TARGET_DIR/last-clone
-  if [ -f "$record" ] && [ "$(<"$record")" != "$root" ]; then
+  if [ -f "$record" ] && [ ! "$(<"$record")" -ef "$root" ]; then
     say "Ottla's crates will be recompiled, because $(<"$record") was the last to use $CARGO_TARGET_DIR"
     rm -f "$CARGO_TARGET_DIR"/{,*/}release/.fingerprint/{ottla,base2histogram}-*/dep-*
   fi
-  mkdir -p "$CARGO_TARGET_DIR"
-  printf '%s\n' "$root" >"$record"
+  # If the directory is not writable, a build reports that, and a script that builds nothing need not fail.
+  { mkdir -p "$CARGO_TARGET_DIR" && printf '%s\n' "$root" >"$record"; } 2>/dev/null || true
 }
 
 # Builds the broker.

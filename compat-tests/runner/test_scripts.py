@@ -102,9 +102,10 @@ def test_clones_that_share_a_target_directory_run_their_own_code(tmp_path: Path)
 
     def run(name: str) -> subprocess.CompletedProcess[str]:
         command = "source scripts/lib.sh && keep_rocksdb() { :; } && need_rust && cargo run --release --offline"
-        env = {**os.environ, "CARGO_TARGET_DIR": str(tmp_path / "target")}
+        env = {**os.environ, "CARGO_TARGET_DIR": str(tmp_path / "target"), "PWD": str(tmp_path / name)}
         return subprocess.run(["bash", "-c", command], cwd=tmp_path / name, env=env, capture_output=True, text=True,
                               check=True)
 
     assert [run(name).stdout for name in ("newer", "older", "newer")] == ["newer", "older", "newer"]
-    assert "Compiling" not in run("newer").stderr
+    (tmp_path / "link").symlink_to("newer")
+    assert "Compiling" not in run("newer").stderr + run("link").stderr
