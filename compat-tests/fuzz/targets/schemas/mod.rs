@@ -36,7 +36,9 @@ pub fn exercise(schema_type: SchemaType, input: &[u8]) {
         }
     };
     std::thread::scope(|scope| {
-        std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, work).expect("a thread starts");
+        let thread = std::thread::Builder::new().stack_size(STACK_BYTES).spawn_scoped(scope, work);
+        // Dropping the handle would detach the thread, and glibc can crash if the thread exits at that moment.
+        thread.expect("a thread starts").join().expect("a panic aborts the process");
     });
 }
 
