@@ -166,8 +166,8 @@ keep_rocksdb() {
   fi
 }
 
-# Makes Cargo recompile the crates of this repository if another clone used the target directory last. Cargo compares only
-# the dates of files, so it would otherwise reuse crates that it compiled from the other clone's sources.
+# Makes Cargo recompile the crates of this repository if another clone used the target directory last. Cargo compares
+# only the dates of files, so it would otherwise reuse crates that it compiled from the other clone's sources.
 claim_target_directory() {
   local record=$CARGO_TARGET_DIR/last-clone
   if [ -f "$record" ] && [ ! "$(<"$record")" -ef "$root" ]; then
