@@ -168,13 +168,13 @@ keep_rocksdb() {
 
 # Makes Cargo recompile the crates of this repository if another clone used the target directory last. Cargo compares
 # only the dates of files, so it would otherwise reuse crates that it compiled from the other clone's sources.
+# If the directory is not writable, a build reports that, and a script that builds nothing need not fail.
 claim_target_directory() {
   local record=$CARGO_TARGET_DIR/last-clone
   if [ -f "$record" ] && [ ! "$(<"$record")" -ef "$root" ]; then
     say "Ottla's crates will be recompiled, because $(<"$record") was the last to use $CARGO_TARGET_DIR"
-    rm -f "$CARGO_TARGET_DIR"/{,*/}release/.fingerprint/{ottla,base2histogram}-*/dep-*
+    rm -f "$CARGO_TARGET_DIR"/{,*/}{release,debug}/.fingerprint/{ottla,base2histogram}-*/dep-* || return 0
   fi
-  # If the directory is not writable, a build reports that, and a script that builds nothing need not fail.
   { mkdir -p "$CARGO_TARGET_DIR" && printf '%s\n' "$root" >"$record"; } 2>/dev/null || true
 }
 
