@@ -39,7 +39,7 @@ pub enum JobAction {
     Rotate,
     Retire,
     RotateRoot,
-    /// Destroys the keys of all deleted topics.
+    /// Destroys the keys of the deleted topics that the cluster still remembers.
     RetireDeleted,
 }
 
