@@ -86,6 +86,7 @@ def test_dead_broker(fleet: Fleet) -> None:
         fleet.node(4).kill()
         expect_stuck(fleet, "drain 4 --remove", "no leader to copy from", "lone-0")
         expect(4 in fleet.registered(), "the broker was removed with its partition")
+        fleet.forget_admin()  # librdkafka keeps waiting for broker 4 if Metadata named it as the controller
         fleet.admin.delete_topics(["lone"])["lone"].result(LIMIT_S)
         fleet.ottla("drain 4 --remove")
         expect_even(fleet, THREE, before)
