@@ -8,6 +8,7 @@ import java.net.InetAddress;
 import java.net.Socket;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
+import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ExecutionException;
 import org.apache.kafka.clients.admin.Admin;
@@ -16,6 +17,8 @@ import org.apache.kafka.common.message.SaslAuthenticateRequestData;
 import org.apache.kafka.common.message.SaslHandshakeRequestData;
 import org.apache.kafka.common.requests.AbstractRequest;
 import org.apache.kafka.common.requests.AbstractResponse;
+import org.apache.kafka.common.requests.MetadataRequest;
+import org.apache.kafka.common.requests.MetadataResponse;
 import org.apache.kafka.common.requests.RequestHeader;
 import org.apache.kafka.common.requests.SaslAuthenticateRequest;
 import org.apache.kafka.common.requests.SaslHandshakeRequest;
@@ -83,6 +86,16 @@ final class Ask {
         out.write(bytes);
         DataInputStream in = new DataInputStream(socket.getInputStream());
         return (T) AbstractResponse.parseResponse(ByteBuffer.wrap(in.readNBytes(in.readInt())), header);
+    }
+
+    /** Whether this node's Metadata response lists that broker; false if this node is unavailable. */
+    boolean lists(int broker) {
+        try {
+            MetadataResponse response = send(new MetadataRequest.Builder(List.of(), false).build());
+            return response.brokersById().containsKey(broker);
+        } catch (UncheckedIOException unavailable) {
+            return false;
+        }
     }
 
     /** The offset up to which this node has applied the metadata log. */

@@ -25,6 +25,7 @@ import java.util.concurrent.CountDownLatch;
 import java.util.concurrent.ThreadLocalRandom;
 import java.util.concurrent.TimeUnit;
 import java.util.concurrent.atomic.AtomicInteger;
+import java.util.concurrent.locks.LockSupport;
 import java.util.stream.Collectors;
 import kafka.server.KafkaConfig;
 import kafka.server.SharedServer;
@@ -35,6 +36,7 @@ final class Node {
     /** Ports are taken in turn, since one that was chosen stays free until its node starts. */
     private static final AtomicInteger NEXT_PORT = new AtomicInteger(ThreadLocalRandom.current().nextInt(10000));
     private static final long START_LIMIT_S = 60;
+    private static final long UNLISTED_LIMIT_S = 2;
     private static final Map<SharedServer, Node> ALL = Collections.synchronizedMap(new IdentityHashMap<>());
     private static volatile String panic;
 
@@ -135,6 +137,22 @@ final class Node {
             String left = up.iterator().next();
             up.clear();
             start(left);
+        }
+        if (ran && role.equals("broker") && !Rewrite.closing) {
+            awaitUnlisted();
+        }
+    }
+
+    /**
+     * Waits until the other brokers omit this one from Metadata. Ottla exits before they have applied its fencing, and
+     * tests assume that a shutdown takes longer than that. The wait is limited, since no controller may be active.
+     */
+    private void awaitUnlisted() {
+        long deadline = System.nanoTime() + TimeUnit.SECONDS.toNanos(UNLISTED_LIMIT_S);
+        for (Node other : cluster()) {
+            while (other.is("broker") && other.ask.lists(config.nodeId()) && System.nanoTime() - deadline < 0) {
+                LockSupport.parkNanos(TimeUnit.MILLISECONDS.toNanos(10));
+            }
         }
     }
 
@@ -270,7 +288,8 @@ final class Node {
             if (atOnce) {
                 process.destroyForcibly();
             } else {
-                process.destroy();
+                // Process.destroy would also close the output, and lose what the shutdown logs.
+                process.toHandle().destroy();
             }
             if (!process.waitFor(START_LIMIT_S, TimeUnit.SECONDS)) {
                 process.destroyForcibly().waitFor();
