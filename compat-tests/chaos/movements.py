@@ -10,6 +10,7 @@ from bed import LENGTH, PARTITIONS, QUICK_CLIENT, TOPIC
 from harness import load
 
 ROUNDS = 10
+FETCH_BYTES = 4096
 
 
 def elect(bed, kind, topic, partitions):
@@ -125,6 +126,9 @@ def reassigned(bed, report):
     asks.reassign(bed.quorum()[0], TOPIC, old)
     await_replicas(bed, old)
     bed.serves()
+    # A throttle admits the first fetch of a node that starts, so each partition must hold several fetches.
+    bed.until("every partition holds several fetches",
+              lambda: min(map(len, bed.ledger.acked)) * LENGTH >= 8 * FETCH_BYTES)
     held = {"leader.replication.throttled.replicas": "*", "follower.replication.throttled.replicas": "*"}
     rates = ("leader.replication.throttled.rate", "follower.replication.throttled.rate")
     load.alter_topic(bed.cluster.bootstrap, TOPIC, held)
@@ -192,6 +196,6 @@ def recreated(bed, report):
 SCENARIOS = [
     ("bounced", bounced, {}),
     ("unclean", unclean, {}),
-    ("reassigned", reassigned, {"brokers": 1}),
+    ("reassigned", reassigned, {"brokers": 1, "settings": {"replica.fetch.max.bytes": str(FETCH_BYTES)}}),
     ("recreated", recreated, {}),
 ]
