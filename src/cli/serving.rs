@@ -10,7 +10,7 @@ use super::{CLOSE_TIMEOUT, logging, refuse};
 use crate::api::loggers::ApplyFilter;
 use ottla_base::env::Env;
 use ottla_config::Loaded;
-use ottla_server::{AfterStop, Server, Start};
+use ottla_server::{AfterStop, Start, start_with_notice};
 
 pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, signals: &Signals) -> ExitCode {
     let (filter, apply, flush_log) = logging::start();
@@ -49,11 +49,13 @@ async fn run(
     (filter, apply): (String, ApplyFilter),
     signals: &Signals,
 ) -> (Result<(), String>, AfterStop) {
-    let server = match Box::pin(Server::start(env.clone(), start)).await {
+    // A signal sent as soon as the broker is seen to be ready must already lead to a controlled shutdown.
+    let (take_over, signal) = signals.prepare();
+    let server = match start_with_notice(env.clone(), start, &take_over).await {
         Ok(server) => server,
         Err(reason) => return (Err(reason), AfterStop::Exit),
     };
-    let (services, mut signal) = (server.services().clone(), pin!(signals.next()));
+    let (services, mut signal) = (server.services().clone(), pin!(signal));
     services.loggers.attach(&filter, apply);
     let outcome = tokio::select! {
         biased;

@@ -38,16 +38,27 @@ impl Signals {
 
     /// Waits for the next signal; returns its name.
     pub(super) async fn next(&self) -> &'static str {
-        let (Ok(mut term), Ok(mut int)) = (signal(SignalKind::terminate()), signal(SignalKind::interrupt())) else {
-            tracing::error!("cannot handle signals: SIGTERM will terminate this process without controlled shutdown");
-            return std::future::pending().await;
+        let (take_over, signal) = self.prepare();
+        take_over();
+        signal.await
+    }
+
+    /// [`Signals::next`] in two steps: signals end the process until the function is called, and complete the future
+    /// from then on, even before it is polled.
+    pub(super) fn prepare(&self) -> (impl Fn() + Sync, impl Future<Output = &'static str>) {
+        let handlers = signal(SignalKind::terminate()).ok().zip(signal(SignalKind::interrupt()).ok());
+        let is_unhandled = handlers.is_none();
+        let signal = async move {
+            let Some((mut term, mut int)) = handlers else {
+                tracing::error!("cannot handle signals: SIGTERM will end this process without controlled shutdown");
+                return std::future::pending().await;
+            };
+            tokio::select! {
+                biased;
+                _ = term.recv() => "SIGTERM",
+                _ = int.recv() => "SIGINT",
+            }
         };
-        // The handlers are in place: no signal is lost in between.
-        self.ends_at_once.store(false, Ordering::SeqCst);
-        tokio::select! {
-            biased;
-            _ = term.recv() => "SIGTERM",
-            _ = int.recv() => "SIGINT",
-        }
+        (move || self.ends_at_once.store(is_unhandled, Ordering::SeqCst), signal)
     }
 }

@@ -122,7 +122,7 @@ pub struct Server {
 impl Server {
     /// Starts a broker on the disks its settings name. The error is a sentence for the operator.
     pub async fn start(env: Env, start: Start) -> Result<Server, String> {
-        Server::start_on_disks((env, start), |store| store, &|_| {}, Box::pin(pending())).await
+        start_with_notice(env, start, &|| {}).await
     }
 
     /// Starts a broker whose data is thrown away: its metadata is never synced. `seen` is called before any request is
@@ -133,7 +133,7 @@ impl Server {
         seen: &(dyn Fn(&Arc<Services>) + Sync),
         given_up: BoxFuture<'_, ()>,
     ) -> Result<Server, String> {
-        Server::start_on_disks((env, start), |store| Arc::new(UnsyncedStore(store)), seen, given_up).await
+        Server::start_on_disks((env, start), |store| Arc::new(UnsyncedStore(store)), seen, &|| {}, given_up).await
     }
 
     /// Boxed, so that the whole broker is compiled in this crate rather than in each crate that starts one.
@@ -141,6 +141,7 @@ impl Server {
         (env, start): (Env, Start),
         wrap: fn(Arc<dyn MetaStore>) -> Arc<dyn MetaStore>,
         seen: &'a (dyn Fn(&Arc<Services>) + Sync),
+        opens: &'a (dyn Fn() + Sync),
         given_up: BoxFuture<'a, ()>,
     ) -> BoxFuture<'a, Result<Server, String>> {
         Box::pin(async move {
@@ -152,7 +153,7 @@ impl Server {
             let (directories, disks) = (disks.directories.clone(), Disks { metadata: wrap(disks.metadata), ..disks });
             let started = tokio::select! {
                 biased;
-                started = Box::pin(Server::start_on((env, start), disks, seen)) => started,
+                started = Box::pin(Server::start_on((env, start), disks, (seen, opens))) => started,
                 () = given_up => Err("startup was aborted".into()),
             };
             started.inspect_err(|_| disks::close(&directories))
@@ -169,16 +170,15 @@ impl Server {
     ) -> Result<Server, String> {
         memory::divide(&env, &start.loaded.config, None);
         let disks = disks.open(&env, start.loaded.config.broker())?;
-        Server::start_on((env, start), disks, seen).await
+        Server::start_on((env, start), disks, (seen, || {})).await
     }
 
     async fn start_on(
         (env, start): (Env, Start),
         disks: Disks,
-        seen: impl FnOnce(&Arc<Services>),
+        (seen, opens): (impl FnOnce(&Arc<Services>), impl FnOnce()),
     ) -> Result<Server, String> {
-        let began = env.now();
-        let config = start.loaded.config.clone();
+        let (began, config) = (env.now(), start.loaded.config.clone());
         let security = security::open(&env, &config).await?;
         let listeners = Listeners::bind(&env, config.listeners()).await.map_err(|why| format!("listeners: {why}"))?;
         let addresses: Vec<_> = listeners.addresses().map(|(name, address)| (name.to_owned(), address)).collect();
@@ -232,6 +232,7 @@ impl Server {
         }
         // No client may get in by a static setting that a dynamic one replaces.
         security::renew(&services).await;
+        opens();
         network.open();
         web.open(&services);
         collector.has_started.store(true, Ordering::Relaxed);
@@ -306,6 +307,11 @@ impl Server {
     }
 }
 
+/// Like [`Server::start`]. `opens` is called just before the broker accepts clients and reports that it is ready.
+pub async fn start_with_notice(env: Env, start: Start, opens: &(dyn Fn() + Sync)) -> Result<Server, String> {
+    Server::start_on_disks((env, start), |store| store, &|_| {}, opens, Box::pin(pending())).await
+}
+
 /// As [`Server::start_throwaway`], for a broker whose data is kept: its metadata is synced.
 pub fn start_durable<'a>(
     env: Env,
@@ -313,7 +319,7 @@ pub fn start_durable<'a>(
     seen: &'a (dyn Fn(&Arc<Services>) + Sync),
     given_up: BoxFuture<'a, ()>,
 ) -> BoxFuture<'a, Result<Server, String>> {
-    Server::start_on_disks((env, start), |store| store, seen, given_up)
+    Server::start_on_disks((env, start), |store| store, seen, &|| {}, given_up)
 }
 
 /// Waits until the broker is unfenced and its partitions have their roles. Before that, a consumer would see the high

@@ -91,6 +91,28 @@ fn a_start_that_waits_for_its_quorum_can_be_stopped() {
 }
 
 #[test]
+fn a_signal_right_after_startup_leads_to_a_controlled_shutdown() {
+    let root = tempfile::tempdir().unwrap();
+    let log_dirs = format!("log.dirs={}", root.path().display());
+    for _ in 0..10 {
+        let mut command = Command::new(PROGRAM);
+        for setting in [log_dirs.as_str(), "listeners=PLAINTEXT://127.0.0.1:0", "ottla.metrics.listener="] {
+            command.args(["--override", setting]);
+        }
+        let mut process = command.env_clear().stdout(Stdio::piped()).spawn().unwrap();
+        // The shell is started beforehand, so that its signal arrives within a millisecond.
+        let arguments = ["-c", "read -r _; kill \"$0\"", &process.id().to_string()];
+        let mut sender = Command::new("sh").args(arguments).stdin(Stdio::piped()).spawn().unwrap();
+        let mut lines = BufReader::new(process.stdout.take().unwrap()).lines().map(Result::unwrap);
+        assert!(lines.any(|line| line.contains("data in ")), "the first line of a completed startup");
+        drop(sender.stdin.take());
+        let log: Vec<_> = lines.collect();
+        assert!(sender.wait().unwrap().success() && process.wait().unwrap().success());
+        assert!(log.iter().any(|line| line.contains("shutting down")), "{log:#?}");
+    }
+}
+
+#[test]
 fn clients_are_told_the_name_of_the_machine() {
     let told = |settings: &[&str]| {
         let root = tempfile::tempdir().unwrap();
