@@ -133,7 +133,7 @@ impl Disks {
         let metadata = early.map_or_else(opened, Ok).and_then(|store| {
             store
                 .with_ring(ring.as_ref())
-                .map_err(|why| format!("cannot open the metadata in {}: {why}", paths[home].display()))
+                .map_err(|why| format!("cannot open the metadata in {}: {why}", paths[home].display()).into())
         });
         let metadata = metadata.inspect_err(|_| close(&directories))?;
         let snapshot_log_bytes = ottla_metadata::SNAPSHOT_LOG_BYTES;
@@ -160,7 +160,7 @@ fn open_records(
     (options, has_peers): (&DirOptions, bool),
     ring: Option<&KeyRing>,
     lost: &mut Vec<LostDir>,
-) -> Result<Vec<Arc<DataDir>>, String> {
+) -> Result<Vec<Arc<DataDir>>, NotTaken> {
     let (mut directories, mut failures) = (Vec::new(), Vec::new());
     for (index, locked) in identified {
         match open_repaired(env, &locked, options, has_peers).and_then(|directory| with_ring(directory, ring)) {
@@ -168,8 +168,12 @@ fn open_records(
             Err(why) => failures.push((index, locked, why)),
         }
     }
+    if let Some(in_use) = failures.iter().find_map(|(_, locked, why)| still_open(&locked.path, why)) {
+        close(&directories);
+        return Err(in_use);
+    }
     if directories.is_empty() {
-        return Err(failures.into_iter().map(|(.., why)| why).collect::<Vec<_>>().join("; "));
+        return Err(failures.into_iter().map(|(.., why)| why).collect::<Vec<_>>().join("; ").into());
     }
     lost.extend(failures.into_iter().map(|(index, locked, why)| lose(index, &locked.path.clone(), Some(locked), &why)));
     Ok(directories)
@@ -283,30 +287,40 @@ fn identify(
     directory.identify(Identity { cluster_id, node_id: settings.node_id, directory_id })
 }
 
-type OpenedStore = Result<RocksMetaStore, String>;
+type OpenedStore = Result<RocksMetaStore, NotTaken>;
+
+/// Recognizes a database that is open in this process: the tasks of a stopped broker release theirs a little late.
+fn still_open(path: &Path, failure: &dyn std::fmt::Display) -> Option<NotTaken> {
+    let in_use = || NotTaken::InUse(format!("{} is in use by another broker in this process", path.display()));
+    failure.to_string().contains("lock hold by current process").then(in_use)
+}
 
 fn open_beside(env: &Env, path: &Path, unclean: bool) -> Result<std::sync::mpsc::Receiver<OpenedStore>, String> {
     let (told, opened) = std::sync::mpsc::sync_channel(1);
     let path = path.to_owned();
     env.thread("ottla-open", move || {
-        let store = RocksMetaStore::open(&path).or_else(|failure| match unclean {
-            true => {
-                tracing::error!(
-                    %failure,
-                    "the metadata is damaged; starting anyway, without the metadata that cannot be read"
-                );
-                RocksMetaStore::open_unchecked(&path)
-            }
-            false => Err(failure),
-        });
+        let store =
+            RocksMetaStore::open(&path).or_else(|failure| match unclean && still_open(&path, &failure).is_none() {
+                true => {
+                    tracing::error!(
+                        %failure,
+                        "the metadata is damaged; starting anyway, without the metadata that cannot be read"
+                    );
+                    RocksMetaStore::open_unchecked(&path)
+                }
+                false => Err(failure),
+            });
         let store = store.map_err(|failure| {
-            format!(
+            if let Some(in_use) = still_open(&path, &failure) {
+                return in_use;
+            }
+            NotTaken::Failed(format!(
                 "cannot read this node's metadata in {}: {failure}. Starting without the metadata would lose topics, \
                  settings and quorum votes. Nothing was changed. Restore the damaged file, or run `ottla restore` with \
                  a backup. If the other controllers are healthy and up to date, you can instead empty and reformat \
                  this directory. {UNCLEAN_START}",
                 path.display()
-            )
+            ))
         });
         // The start may have failed meanwhile.
         let _ = told.send(store);
