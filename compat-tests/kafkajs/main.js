@@ -175,12 +175,13 @@ async function restartResume() {
   await reader.start('restart')
   const seen = new Map()
   let sent = 0
-  for (const word of ['restart', 'restart', 'crash', 'crash']) {
+  // The last round lets the consumer recover: one that is stopped while it restarts itself joins the group again.
+  for (const word of ['restart', 'restart', 'crash', 'crash', null]) {
     await sendNumbers(producer, 'restart', PARTITIONS, sent, sent + 60)
     sent += 60
     await commitEverything(reader, seen, sent)
     // The same producer and the same consumer go on afterwards as if nothing had happened.
-    await control(word)
+    if (word) await control(word)
   }
   await reader.stop()
   assert.strictEqual(seen.size, sent)
