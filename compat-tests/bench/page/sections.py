@@ -108,8 +108,10 @@ SECTIONS = [
         Producers send 16 KB batches to 500 partitions in turn, at 20 MB/s. Meanwhile, batches older than two minutes
         are read from disk, one partition at a time. Ottla writes most batches twice, first to a shared log and then
         grouped by partition, so that these reads are sequential. Both brokers are written to at the same time. Ottla
-        is read first and then stopped, so Kafka is read on a less busy machine. A round takes only a few seconds, and
-        the winner differs between runs.""", [
+        is read first and then stopped, so Kafka is read on a less busy machine. A round takes only a few seconds.
+
+        Ottla [throttles these reads](decisions/0035-spare-capacity.md) while its producers' writes take longer than
+        usual. Its read throughput therefore varies widely with the latency of the disk and the load on the CPU.""", [
         Line("busy-20000000.mb_per_s", "Read throughput", "MB/s"),
         Line("busy-20000000.disk_reads", "Disk reads per MB"),
         Line("busy-20000000.written", "Bytes written per byte produced")]),
