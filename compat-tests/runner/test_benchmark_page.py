@@ -56,7 +56,7 @@ def test_a_missing_benchmark_is_an_error() -> None:
         publishing.documents({**SAVED, "runs": {}})
 
 
-@pytest.mark.parametrize(("rate", "median_ms", "words"), [(16, 8, "hypervisor"), (16, 1900, "Kafka had a backlog"),
+@pytest.mark.parametrize(("rate", "median_ms", "words"), [(16, 8, "hypervisor"), (16, 394, "Kafka had a backlog"),
                                                           (10, 1900, "Kafka did not sustain")])
 def test_queued_latency_has_a_caveat(rate: float, median_ms: float, words: str) -> None:
     section = next(section for section in SECTIONS if section.name == "three-nodes")

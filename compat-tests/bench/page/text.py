@@ -17,7 +17,7 @@ WIDTH = 120
 # Neither broker is called better if the larger median is less than this multiple of the smaller one.
 TIE_BELOW = 1.05
 # A higher median latency means that most requests waited behind earlier ones.
-BACKLOG_MS = 1000
+BACKLOG_MS = 100
 OVERLAP = ", but the ranges overlap"
 BROKERS = {"ottla": "Ottla", "kafka": "Kafka", "kafka-sync": "Kafka with fsync"}
 HEADLINES = "| | Ottla | Kafka | Better |\n|---|---|---|---|\n"
