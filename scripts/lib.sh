@@ -180,7 +180,7 @@ claim_target_directory() {
 
 # Builds the broker.
 build() {
-  [ -x "$binary" ] || say "first build: about 20 minutes on two cores"
+  [ -x "$binary" ] || say "first build: 20 to 30 minutes on two cores"
   (cd "$root" && cargo build --release --locked --bin ottla) >&2
 }
 
