@@ -22,8 +22,8 @@ TICK_S = 0.1
 # Clients are back soon after a kill, and do not log it.
 CLIENT = {"reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200, "retry.backoff.ms": 50, "log_level": 2}
 PASSING = (KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN)
-# The most that a record takes in a log besides its value, if it has a batch of its own.
-OVERHEAD_BYTES = 100
+# The most that a record takes in a log besides its value: a batch header, the record's framing, and encryption.
+OVERHEAD_BYTES = 61 + 15 + 54
 # The settings with which a client reaches a cluster.
 Access = dict[str, Any]
 
