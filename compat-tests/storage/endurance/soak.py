@@ -17,7 +17,7 @@ from chores import Chores, ottla
 from flatness import LOWER_QUARTILE, MEDIAN, Allowance, check_flat
 from members import GroupMember, ShareMember
 from streams import (
-    Bounded,
+    BoundedEncrypted,
     Compacted,
     Delayed,
     Expiring,
@@ -128,7 +128,8 @@ class Soak:
         # Its size is steady before the middle third, however long the run is.
         self.probe = Probe(at, "kept", 100, 20, length_s / 4)
         self.streams: list[Stream] = [
-            self.probe, Expiring(at, "by-time", 8000, 30, life_s), Bounded(at, "by-size", 8000, 20, life_s),
+            self.probe, Expiring(at, "by-time", 8000, 30, life_s),
+            BoundedEncrypted(at, "by-size", 8000, 20, life_s),
             Scattered(at, "small", 120, 30, life_s), Transactional(at, "transactions", 1000, 20, life_s),
             Tiered(at, "tiered", 4000, 20, 3 * life_s), Delayed(at, "delayed", 200, 20, life_s),
             Compacted(at, "compacted", 500, 80), Mirrored(at, "mirrored", life_s, source.kafka())]

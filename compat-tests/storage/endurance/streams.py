@@ -22,8 +22,6 @@ TICK_S = 0.1
 # Clients are back soon after a kill, and do not log it.
 CLIENT = {"reconnect.backoff.ms": 20, "reconnect.backoff.max.ms": 200, "retry.backoff.ms": 50, "log_level": 2}
 PASSING = (KafkaError._TRANSPORT, KafkaError._ALL_BROKERS_DOWN)
-# The most that a record takes in a log besides its value: a batch header, the record's framing, and encryption.
-OVERHEAD_BYTES = 61 + 15 + 54
 # The settings with which a client reaches a cluster.
 Access = dict[str, Any]
 
@@ -203,14 +201,23 @@ class Mirrored(Expiring):
 class Bounded(Expiring):
     """Keeps as many bytes as are written in `life_s`."""
 
+    # The most that a record takes in a log besides its value: a batch header and the record's framing.
+    overhead_bytes = 61 + 15
+
     def rules(self) -> dict[str, str]:
         return {"retention.bytes": str(self._bytes())}
 
     def first_owed(self, partition: int, number: int) -> int:
-        return max(number, len(self.sent_at[partition]) - self._bytes() // (self.length + OVERHEAD_BYTES))
+        return max(number, len(self.sent_at[partition]) - self._bytes() // (self.length + self.overhead_bytes))
 
     def _bytes(self) -> int:
         return int(self.life_s * self.per_s * self.length / self.partitions)
+
+
+class BoundedEncrypted(Bounded):
+    """`Bounded` on a cluster that encrypts, which adds 54 bytes to each batch."""
+
+    overhead_bytes = Bounded.overhead_bytes + 54
 
 
 class Truncated(Expiring):
