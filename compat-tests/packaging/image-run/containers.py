@@ -83,6 +83,7 @@ class Project:
         self.forwarders: list[subprocess.Popen] = []
 
     def __enter__(self) -> Self:
+        (self.folder / "volumes").mkdir(parents=True)
         hosts = ["127.0.0.1 localhost"]
         for name, service in self.services.items():
             number = self.numbers[name]
@@ -97,7 +98,6 @@ class Project:
             for port in service.get("ports", []):
                 if "published" in port:
                     self._publish(port["published"], f"{SUBNET}.{number}:{port['target']}")
-        (self.folder / "volumes").mkdir(parents=True)
         (self.folder / "hosts").write_text("\n".join(hosts) + "\n")
         return self
 
@@ -128,8 +128,12 @@ class Project:
 
     def _publish(self, port: str, address: str) -> None:
         command = ["socat", f"TCP4-LISTEN:{port},bind=127.0.0.1,fork,reuseaddr", f"TCP4:{address}"]
-        self.forwarders.append(subprocess.Popen(command, stderr=subprocess.DEVNULL, process_group=0))
-        until(f"port {port} is published", lambda: must("ss", "-Hltn", f"sport = :{port}"))
+        errors = self.folder / f"port-{port}.log"
+        with open(errors, "wb") as output:
+            forwarder = subprocess.Popen(command, stderr=output, process_group=0)
+        until(f"port {port} is published", lambda: forwarder.poll() or must("ss", "-Hltn", f"sport = :{port}"))
+        assert forwarder.poll() is None, f"cannot publish port {port}: {errors.read_text()}"
+        self.forwarders.append(forwarder)
 
 
 class Container:
