@@ -9,6 +9,7 @@ partition, and each word counted as often as it was sent.
 import argparse
 import os
 import random
+import shutil
 import subprocess
 import sys
 import time
@@ -60,6 +61,29 @@ class Worker:
             self.is_done = True
         else:
             self.start()
+
+
+class Job(Worker):
+    """An instance of the Streams job. It always starts without local state, and restores it from the changelog.
+
+    Streams 4.4 discards the state of a killed instance anyway, but only when it opens the task. If that happens during
+    a rebalance, it aborts the transaction that its other tasks share and does not rewind them. Their records are then
+    lost, also with Kafka as the broker.
+    """
+
+    def __init__(self, name, bootstrap):
+        work = Path(os.environ["OTTLA_WORK"])
+        self.state = work / f"state-{name}"
+        # A killed JVM leaves its copy of RocksDB's library in the temporary directory.
+        command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", f"-Djava.io.tmpdir={work}",
+                   "-cp", os.environ["OTTLA_STREAMS_CLASSES"], "ottla.compat.CountWords", name]
+        super().__init__(f"job-{name}", command, {"OTTLA_BOOTSTRAP": bootstrap})
+
+    def start(self):
+        """Deletes the local state and starts the process."""
+        if self.state.exists():
+            shutil.rmtree(self.state)
+        super().start()
 
 
 def copier(bootstrap, number, source, target, is_group):
@@ -175,10 +199,7 @@ def count_words(cluster, chaos, options):
     """Two instances of a Streams job count words, while `options.rounds` processes are killed."""
     for topic in ("lines", "counts"):
         load.create_topic(cluster.bootstrap, topic, PARTITIONS, replicas=3)
-    command = ["java", "-Xmx256m", "-XX:TieredStopAtLevel=1", "-cp", os.environ["OTTLA_STREAMS_CLASSES"],
-               "ottla.compat.CountWords"]
-    env = {"OTTLA_BOOTSTRAP": cluster.bootstrap}
-    jobs = [Worker(f"job-{name}", [*command, name], env) for name in ("a", "b")]
+    jobs = [Job(name, cluster.bootstrap) for name in ("a", "b")]
     for job in jobs:
         job.start()
     producer = Producer({"bootstrap.servers": cluster.bootstrap, "enable.idempotence": True})

@@ -125,7 +125,9 @@ public final class StreamsKills {
         final AtomicLong restored = new AtomicLong();
 
         Instance(int number) throws IOException {
+            // A killed JVM leaves its copy of RocksDB's library in the temporary directory.
             process = new ProcessBuilder(System.getProperty("java.home") + "/bin/java", "-Xmx128m",
+                    "-Djava.io.tmpdir=" + System.getenv("OTTLA_WORK"),
                     "-XX:TieredStopAtLevel=1", "-cp", System.getProperty("java.class.path"), StreamsKills.class.getName(),
                     "instance", "killed-" + number).redirectErrorStream(true).start();
             Thread reader = new Thread(this::read);
