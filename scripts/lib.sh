@@ -32,6 +32,7 @@ could_not_run() {
 # Prints the files that differ from where this branch left main, whether committed, staged or new.
 changed_files() {
   local base
+  need_git
   base=$(git -C "$root" merge-base HEAD main 2>/dev/null || git -C "$root" merge-base HEAD origin/main 2>/dev/null) ||
     die "cannot find the merge base with main: fetch main with its history"
   git -C "$root" diff --name-only --no-renames "$base"
@@ -58,6 +59,11 @@ install_packages() {
   say "installing: $*"
   "${as_root[@]}" apt-get update -qq >&2 || say "apt-get update failed; using the existing package lists"
   "${as_root[@]}" env DEBIAN_FRONTEND=noninteractive apt-get install -y -qq --no-install-recommends "$@" >&2
+}
+
+# A clone does not imply Git: it may have been copied, or mounted into a container.
+need_git() {
+  [ ! -e "$root/.git" ] || type -P git >/dev/null || install_packages git || die "Git could not be installed"
 }
 
 # What a build needs: a C++ compiler, make (jemalloc), Perl (OpenSSL), libclang, and Rust.
