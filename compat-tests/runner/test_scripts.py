@@ -79,6 +79,14 @@ def test_changed_selects_by_path(clone: Path) -> None:
     assert "scripts/check --changed" in output and f"--for {clone}/source --for {clone}/new" in output
 
 
+def test_git_is_installed_only_for_a_clone_that_lacks_it(clone: Path) -> None:
+    need_git = """bash -c 'source scripts/lib.sh; install_packages() { say "installs $*"; }; %s need_git'"""
+    assert shell(clone, need_git % "") == ""
+    assert shell(clone, need_git % "PATH=missing") == "installs git\n"
+    shutil.rmtree(clone / ".git")
+    assert shell(clone, need_git % "PATH=missing") == ""
+
+
 def test_commit_is_built_once_and_separately(clone: Path) -> None:
     release = clone.parent / ".cache/ottla/target/release"
     rocksdb = release / "build/librocksdb-sys-0/out"
