@@ -16,6 +16,7 @@ mod names;
 mod supervision;
 mod timer;
 
+use std::any::Any;
 use std::cell::OnceCell;
 use std::future::Future;
 use std::io;
@@ -243,10 +244,11 @@ impl Env {
     fn spawn_boxed<T: Send + 'static>(&self, mut future: BoxFuture<'static, T>) -> JoinHandle<T> {
         let handle = if self.0.simulated {
             let gate = self.0.gate.clone();
-            tokio::spawn(std::future::poll_fn(move |context| {
+            let gated: BoxFuture<'static, T> = Box::pin(std::future::poll_fn(move |context| {
                 let is_held = gate.lock().holds(context.waker());
                 if is_held { Poll::Pending } else { future.as_mut().poll(context) }
-            }))
+            }));
+            tokio::spawn(gated)
         } else {
             let main = MAIN_RUNTIME.try_with(|main| main.get().cloned()).ok().flatten();
             main.unwrap_or_else(Handle::current).spawn(future)
@@ -313,16 +315,19 @@ impl Env {
         if self.0.simulated {
             return work();
         }
-        // As in `spawn_boxed`: compiled once per type of the result.
-        let work: Box<dyn FnOnce() -> T + Send> = Box::new(work);
-        match tokio::task::spawn_blocking(work).await {
-            Ok(value) => value,
+        match Env::spawn_blocking(Box::new(move || Box::new(work()))).await {
+            Ok(value) => *value.downcast().expect("the work returns a T"),
             Err(failure) => match failure.try_into_panic() {
                 Ok(panic) => std::panic::resume_unwind(panic),
                 // The runtime is shutting down and never started the work. It will drop the caller too.
                 Err(_cancelled) => std::future::pending().await,
             },
         }
+    }
+
+    /// Not generic, so that the runtime's code for a blocking task is compiled once, not once per type of result.
+    fn spawn_blocking(work: Box<dyn FnOnce() -> Box<dyn Any + Send> + Send>) -> JoinHandle<Box<dyn Any + Send>> {
+        tokio::task::spawn_blocking(work)
     }
 
     /// Starts a named operating-system thread. Never used in simulation.
