@@ -10,7 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::ApiVersionsRequest;
-use kafka_protocol::protocol::Request;
+use kafka_protocol::protocol::{Request, VersionRange};
 use parking_lot::Mutex;
 
 use crate::error::{BrokerAddress, ClientError, RecentErrors, Refusal};
@@ -66,6 +66,8 @@ impl Negotiator {
     }
 
     /// Sends a request to one broker, once.
+    ///
+    /// This function is compiled for each type of request in each crate, so its steps are not generic.
     pub(crate) async fn send<Q: Request>(
         &self,
         broker: &BrokerAddress,
@@ -76,16 +78,11 @@ impl Negotiator {
         let version = match versions {
             Versions::Exactly(version) => version,
             Versions::Within(wanted) => {
-                let served = self.served(broker, timeout).await?.get(&Q::KEY).cloned();
-                let Some(version) = served.as_ref().and_then(|served| highest::<Q>(&wanted, served)) else {
-                    // The broker may be upgraded before the next call.
-                    self.served.lock().remove(&broker.address);
-                    return Err(ClientError::NoCommonVersion { broker: broker.clone(), api: Q::KEY, wanted, served });
-                };
-                version
+                let served = self.served(broker, timeout).await?;
+                self.negotiate(broker, &served, Encodable { api: Q::KEY, versions: Q::VERSIONS }, wanted)?
             }
         };
-        decode::<Q>(broker, version, self.exchange(broker, version, request, timeout).await?)
+        decode::<Q>(broker, version, self.send_encoded(broker, encode(version, request)?, timeout).await?)
     }
 
     /// Sends the body of a question to one broker, once, if that broker serves the private API.
@@ -117,10 +114,12 @@ impl Negotiator {
             let request = ApiVersionsRequest::default()
                 .with_client_software_name(text(INQUIRING_SOFTWARE))
                 .with_client_software_version(text(env!("CARGO_PKG_VERSION")));
-            let (mut version, mut body) = (3, self.exchange(broker, 3, &request, timeout).await?);
+            let mut version = 3;
+            let mut body = self.send_encoded(broker, encode(version, &request)?, timeout).await?;
             // Every version of the response begins with its error code.
             if body.starts_with(&ErrorCode::UnsupportedVersion.code().to_be_bytes()) {
-                (version, body) = (0, self.exchange(broker, 0, &ApiVersionsRequest::default(), timeout).await?);
+                version = 0;
+                body = self.send_encoded(broker, encode(version, &ApiVersionsRequest::default())?, timeout).await?;
             }
             let response = decode::<ApiVersionsRequest>(broker, version, body)?;
             let refused =
@@ -137,42 +136,68 @@ impl Negotiator {
         })
     }
 
-    async fn exchange<Q: Request>(
+    /// The highest wanted version that the broker serves and that Ottla can encode.
+    fn negotiate(
         &self,
         broker: &BrokerAddress,
-        version: i16,
-        request: &Q,
-        timeout: Duration,
-    ) -> Result<Bytes, ClientError> {
-        let body = ottla_peer::encode(version, request).map_err(ClientError::Invalid)?;
-        if schema::request(Q::KEY, version).is_some_and(|message| guard::has_oversized_string(message, &body)) {
-            let why = format!("a name or value exceeds Kafka's limit of {} bytes", guard::STRING_BYTES_MAX);
-            return Err(ClientError::Invalid(why));
-        }
-        self.send_encoded(broker, EncodedRequest { api_key: Q::KEY, version, body }, timeout).await
+        served: &ServedVersions,
+        encodable: Encodable,
+        wanted: RangeInclusive<i16>,
+    ) -> Result<i16, ClientError> {
+        let served = served.get(&encodable.api).cloned();
+        let highest = served.as_ref().and_then(|served| {
+            let common = *wanted.start().max(served.start())..=*wanted.end().min(served.end());
+            common.rev().find(|version| encodable.includes(*version))
+        });
+        highest.ok_or_else(|| {
+            // The broker may be upgraded before the next call.
+            self.served.lock().remove(&broker.address);
+            ClientError::NoCommonVersion { broker: broker.clone(), api: encodable.api, wanted, served }
+        })
     }
 
-    async fn send_encoded(
-        &self,
-        broker: &BrokerAddress,
+    fn send_encoded<'a>(
+        &'a self,
+        broker: &'a BrokerAddress,
         request: EncodedRequest,
         timeout: Duration,
-    ) -> Result<Bytes, ClientError> {
-        let response = self.transport.send(broker, request, timeout).await;
-        if response.is_err() {
-            self.served.lock().remove(&broker.address);
-        }
-        response
+    ) -> BoxFuture<'a, Result<Bytes, ClientError>> {
+        Box::pin(async move {
+            let response = self.transport.send(broker, request, timeout).await;
+            if response.is_err() {
+                self.served.lock().remove(&broker.address);
+            }
+            response
+        })
     }
 }
 
-/// The highest version in both ranges that this program can encode.
-fn highest<Q: Request>(wanted: &RangeInclusive<i16>, served: &RangeInclusive<i16>) -> Option<i16> {
-    let is_known = |version: &i16| {
-        let encoded_as = bridge::via(Q::KEY, *version);
-        schema::request(Q::KEY, *version).is_some() && (Q::VERSIONS.min..=Q::VERSIONS.max).contains(&encoded_as)
-    };
-    (*wanted.start().max(served.start())..=*wanted.end().min(served.end())).rev().find(is_known)
+/// An API, and the versions of it that the protocol crate encodes.
+struct Encodable {
+    api: i16,
+    versions: VersionRange,
+}
+
+impl Encodable {
+    /// True also for a version that the bridge converts from one of these.
+    fn includes(&self, version: i16) -> bool {
+        let encoded_as = bridge::via(self.api, version);
+        schema::request(self.api, version).is_some() && (self.versions.min..=self.versions.max).contains(&encoded_as)
+    }
+}
+
+fn encode<Q: Request>(version: i16, request: &Q) -> Result<EncodedRequest, ClientError> {
+    let body = ottla_peer::encode(version, request).map_err(ClientError::Invalid)?;
+    check_strings(EncodedRequest { api_key: Q::KEY, version, body })
+}
+
+fn check_strings(request: EncodedRequest) -> Result<EncodedRequest, ClientError> {
+    let message = schema::request(request.api_key, request.version);
+    if message.is_some_and(|message| guard::has_oversized_string(message, &request.body)) {
+        let why = format!("a name or value exceeds Kafka's limit of {} bytes", guard::STRING_BYTES_MAX);
+        return Err(ClientError::Invalid(why));
+    }
+    Ok(request)
 }
 
 fn decode<Q: Request>(broker: &BrokerAddress, version: i16, body: Bytes) -> Result<Q::Response, ClientError> {
