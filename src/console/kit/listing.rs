@@ -187,7 +187,9 @@ impl<'a, T> Listing<'a, T> {
         }
         let column = self.columns.iter().find(|column| slug(column.heading) == sort.trim_start_matches('-'));
         if let Some(order) = column.and_then(|column| column.order.as_ref()) {
-            self.rows.sort_by(|a, b| if sort.starts_with('-') { order(b, a) } else { order(a, b) });
+            let rows = &self.rows;
+            let positions = sorted_positions(rows.len(), sort.starts_with('-'), &|a, b| order(rows[a], rows[b]));
+            self.rows = positions.into_iter().map(|position| rows[position]).collect();
         }
     }
 
@@ -254,6 +256,13 @@ impl<'a, T> Listing<'a, T> {
     }
 }
 
+/// The positions `0..count` after a stable sort. Not generic, because each copy of a sort is kilobytes of code.
+fn sorted_positions(count: usize, is_descending: bool, order: &dyn Fn(usize, usize) -> Ordering) -> Vec<usize> {
+    let mut positions: Vec<usize> = (0..count).collect();
+    positions.sort_by(|&a, &b| if is_descending { order(b, a) } else { order(a, b) });
+    positions
+}
+
 /// What stands before the parameters of a titled list.
 fn prefix_of(title: &str) -> String {
     format!("{}.", slug(title))
@@ -266,6 +275,18 @@ fn slug(heading: &str) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn equal_rows_keep_their_order_in_both_directions() {
+        let sorted = |sort: &str| {
+            let listing = Listing::new("Rows", &["bb", "a", "cc", "d"]).column("Length", |row| html! { (row) });
+            let mut listing = listing.sorted(|a, b| a.len().cmp(&b.len()));
+            listing.arrange("", sort);
+            listing.rows.iter().map(ToString::to_string).collect::<Vec<_>>()
+        };
+        assert_eq!(sorted("length"), ["a", "d", "bb", "cc"]);
+        assert_eq!(sorted("-length"), ["bb", "cc", "a", "d"]);
+    }
 
     #[test]
     fn a_filter_has_a_bounded_number_of_words() {
