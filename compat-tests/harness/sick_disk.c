@@ -14,7 +14,7 @@
 #include <sys/syscall.h>
 #include <unistd.h>
 
-enum { HANG_WRITES = 1, HANG_READS = 2, FAIL_READS = 4 };
+enum { HANG_WRITES = 1, HANG_READS = 2, FAIL_READS = 4, HANG_SYNCS = 8 };
 
 struct control {
     int64_t faults;
@@ -86,11 +86,11 @@ ssize_t pwrite64(int file, const void *buffer, size_t bytes, off64_t at) {
 }
 
 int fdatasync(int file) {
-    hang(HANG_WRITES, file);
+    hang(HANG_WRITES | HANG_SYNCS, file);
     return syscall(SYS_fdatasync, file);
 }
 
 int fsync(int file) {
-    hang(HANG_WRITES, file);
+    hang(HANG_WRITES | HANG_SYNCS, file);
     return syscall(SYS_fsync, file);
 }

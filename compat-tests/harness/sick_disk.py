@@ -23,6 +23,8 @@ class Fault(IntFlag):
     HANG_WRITES = 1
     HANG_READS = 2
     FAIL_READS = 4
+    # Writes complete, and only their sync hangs.
+    HANG_SYNCS = 8
     HANG = HANG_WRITES | HANG_READS
 
 
