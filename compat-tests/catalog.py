@@ -1,7 +1,7 @@
 """Every suite, one row each, in the order in which they start. runner/suite.py describes the columns.
 
-The short parts of the `plain` suites run side by side on a busy machine, so they must not judge a speed. They must not
-need a heavy toolchain either. The longest come first.
+The short parts of the `plain` and `extended` suites run side by side on a busy machine, so they must not judge a speed.
+They must not need a heavy toolchain either, and `plain` ones need neither root nor Git. The longest come first.
 """
 
 import suites
@@ -19,14 +19,14 @@ SUITES = [
     Suite("operations-fuzzer", "random operator actions and disk faults under load, checked against a model",
           operations_fuzzer,
           covers="src/storage src/partitions src/metadata src/offline src/server src/admin compat-tests/harness",
-          plain=True),
+          extended=True),
     Suite("disk-full", "a small disk is filled; producers wait, nothing is lost; takes root",
-          suites.disk_full, covers="src/storage", plain=True, short=Part(arguments="tmpfs")),
+          suites.disk_full, covers="src/storage", extended=True, short=Part(arguments="tmpfs")),
     Suite("file-systems", "the kill and full-disk suites on ext4, XFS and overlayfs; takes root",
           pytest_folder("file-systems"), covers="src/storage/engine", tools="xfsprogs"),
     Suite("sick-disks", "disks that hang, fail reads, flip bits or fill up: failover, repair, and what status says",
           pytest_folder("sick-disks"),
-          covers="src/storage src/partitions src/server src/monitoring src/network compat-tests/harness", plain=True,
+          covers="src/storage src/partitions src/server src/monitoring src/network compat-tests/harness", extended=True,
           short=Part(cases="flipped_bit idle_disk without_a_good_copy rebuilds_its_damaged_index")),
     Suite("disk-traffic", "bytes written and read per byte, on a fast and a saturated disk; disk use with retention",
           pytest_folder("disk-traffic"), covers="src/storage/engine src/partitions/fetcher.rs"),
@@ -36,6 +36,8 @@ SUITES = [
     Suite("kill", "SIGKILL under load; nothing acknowledged may be missing",
           suites.kill, covers="src/storage src/partitions src/base compat-tests/harness", plain=True,
           short=Part(arguments="--rounds 3 --stored 0")),
+    Suite("guarantees", "no acknowledgement before the sync, the high watermark over a failover, read_committed",
+          pytest_folder("guarantees"), covers="src/storage src/partitions compat-tests/harness", plain=True),
     Suite("restarts", "nodes are killed and started at once; two live nodes with one id are refused",
           with_releases(pytest_folder("restarts", "suite.py"), cases="mixed", full=True),
           covers="src/metadata src/peer src/server", short=Part(cases="killed moved twins")),
@@ -85,10 +87,10 @@ SUITES = [
           pytest_folder("gaps"), covers="src/records/gaps.rs src/partitions/fetch/gaps.rs src/broker/share/fetch.rs",
           tools="compression-headers"),
     Suite("streams", "Kafka Streams, at least once: stores, repartitioning, windows; results computed twice",
-          suites.streams, covers="src/coordinator compat-tests/java", plain=True,
+          suites.streams, covers="src/coordinator compat-tests/java", extended=True,
           short=Part(programs="streams-groups")),
     Suite("share", "Kafka's share consumer: every record is accepted once, over crashes of members and the broker",
-          suites.share, covers="src/coordinator compat-tests/java", plain=True, short=Part(programs="share")),
+          suites.share, covers="src/coordinator compat-tests/java", extended=True, short=Part(programs="share")),
     Suite("queues", "delay topics and the back-off of share groups: never early and never twice, also over kills",
           pytest_folder("queues"),
           covers="src/delay src/api/delay_topics.rs src/records/due.rs src/client/transactions.rs src/partitions/share "
@@ -128,7 +130,7 @@ SUITES = [
     Suite("http-limits", "HTTP work and client state within the memory limit; tenants, logins, forged input, proxies",
           pytest_folder("http-limits"),
           covers="src/web src/rest src/registry src/tools/redrive src/base/memory src/api/new_state.rs",
-          plain=True, short=Part(cases="pool login forged audited denied fields proxy http_1_0 limited has_a_row")),
+          extended=True, short=Part(cases="pool login forged audited denied fields proxy http_1_0 limited has_a_row")),
     Suite("dev", "`ottla dev`: its services, kept data, seeds, and a real client under each of its faults",
           pytest_folder("dev", "suite.py daily_cases.py"), covers="src/dev src/tools/seed src/cli/dev.rs", plain=True,
           short=Part(cases="services seed_twice")),
@@ -137,7 +139,7 @@ SUITES = [
           plain=True, short=Part(cases="produce_lines consume_ranges topic_commands"), tools="kcat"),
     Suite("serialization", "produce, consume, get and erase with schemas, beside Confluent's serializers; profiles",
           pytest_folder("serialization"), covers="src/schemas src/tools/records src/cli docs/develop/querying.md",
-          plain=True),
+          extended=True),
     Suite("monitoring", "health pages, and a real Prometheus with the dashboard and the alerts on three nodes",
           pytest_folder("monitoring", every_file("monitoring")),
           covers="src/monitoring src/metrics docs/grafana docs/prometheus", plain=True,
@@ -162,7 +164,7 @@ SUITES = [
           pytest_folder("strimzi"), covers="src/security src/server/token_keys.rs compat-tests/harness/sasl.py"),
     Suite("proxy-protocol", "behind HAProxy, ACLs and connection limits see the client; unexpected headers fail",
           pytest_folder("proxy-protocol"),
-          covers="src/network src/config/proxy_protocol.rs compat-tests/harness/packages.py", plain=True,
+          covers="src/network src/config/proxy_protocol.rs compat-tests/harness/packages.py", extended=True,
           short=Part(cases="header")),
     Suite("restoring", "all disks are lost and the cluster comes back from its bucket; receipts of erasures are proved",
           pytest_folder("restoring", "suite.py"), covers="src/offline src/tier src/tier-format",
@@ -179,18 +181,18 @@ SUITES = [
     Suite("feature-gate", "versions, finalizing, and replica placement by broker capabilities",
           pytest_folder("feature-gate"),
           covers="src/image src/metadata src/api src/base/version.rs src/base/formats.rs compat-tests/harness",
-          plain=True),
+          extended=True),
     Suite("policies", "topic policies on every way to change a topic; Streams and Connect under the manual's example",
           pytest_folder("policies"),
           covers="src/config/topic_policies src/metadata/policies.rs src/metadata/controller src/api/auto_creation.rs "
                  "src/api/refusals src/api/handlers/delete_records.rs src/tools/policies.rs src/tools/topic_restore "
                  "src/cli/policies.rs src/cli/policy_rules.rs src/console/pages/topics docs/operate/topic-policies.md",
-          plain=True, short=Part(cases="creation automatic_creation settings deletion commands")),
+          extended=True, short=Part(cases="creation automatic_creation settings deletion commands")),
     Suite("public-api", "flags, settings, metrics, routes, JSON fields and the packages' APIs against their list",
           pytest_folder("public-api"),
           covers="src/exports src/legacy src/build.rs src/cli src/config src/metrics src/admin src/client src/tools "
                  "src/monitoring src/registry src/rest src/console src/dev scripts docker",
-          plain=True),
+          extended=True),
     Suite("upgrade", "rolling upgrades from 1c1c712 and 928d2afa under load, with every gated feature; rollback",
           with_releases(pytest_folder("upgrade"), "OTTLA_OLD_BIN OTTLA_PREVIOUS_BIN"),
           covers="src/image src/metadata src/peer src/storage src/base/version.rs src/base/formats.rs "
@@ -211,7 +213,8 @@ SUITES = [
           short=Part(cases="lost_majority_static old_voters_are_refused deleted_topic copy_served_alone")),
     # Kafka's own tools and tests
     Suite("tools", "Kafka's own command-line tools; --compare puts their output beside a real Kafka's",
-          suites.tools, covers="src/api src/config compat-tests/kafka", short=Part(cases="verifiable versions")),
+          suites.tools, covers="src/api src/config compat-tests/kafka", plain=True,
+          short=Part(cases="console verifiable versions")),
     Suite("secured-tools", "the tools for rights, users and delegation tokens; --compare as above",
           suites.secured_tools, covers="src/security compat-tests/tools"),
     Suite("twin-tools", "Ottla's kafka-* commands beside Kafka's tools of the same names",
@@ -225,8 +228,8 @@ SUITES = [
           pytest_folder("runner"),
           covers="compat-tests/run.py compat-tests/catalog.py compat-tests/suites.py compat-tests/harness "
                  "scripts/test scripts/lib.sh scripts/build-commit compat-tests/bench/page docs/BENCHMARKS.md "
-                 "docs/benchmarks README.md",
-          plain=True),
+                 "docs/benchmarks README.md Cargo.toml Cargo.lock .cargo .ci",
+          extended=True),
     Suite("image", "what the container image starts with, in a scratch root; takes root",
           suites.image, covers="docker"),
     Suite("image-run", "the container image is built, and serves compose files; takes root",
@@ -240,7 +243,7 @@ SUITES = [
     Suite("package", "what the Debian package and the archive hold",
           suites.package, covers="scripts/package scripts/debian"),
     Suite("fixtures", "the wheel and the npm package: their fixtures, the examples, tests that are killed",
-          suites.fixtures, covers="src/dev scripts/packaging docs/develop/testing.md", plain=True,
+          suites.fixtures, covers="src/dev scripts/packaging docs/develop/testing.md", extended=True,
           short=Part(cases="python_api pytest_plugin node_api")),
     Suite("install", "every file of a release is installed and used in a bare Debian 12 and 13; takes root",
           suites.install,

@@ -2,7 +2,8 @@
 """Runs the compatibility suites: real clients and tools, unmodified, against a real broker process.
 
     compat-tests/run.py                          all suites, small sizes
-    compat-tests/run.py --short --jobs 3         what scripts/test runs: the core suites, three programs at a time
+    compat-tests/run.py --short --jobs 3         what CI runs: the core suites, three programs at a time
+    compat-tests/run.py --short --only plain     those of plain scripts/test; --only extended selects the others
     compat-tests/run.py --full kill retention    these two, at the sizes of a release
     compat-tests/run.py --against kafka java     the same suite against a real Apache Kafka
     compat-tests/run.py --compare tools          the tools against both, output compared line by line
@@ -25,7 +26,7 @@ import tempfile
 import threading
 import time
 from collections.abc import Callable
-from concurrent.futures import ThreadPoolExecutor
+from concurrent.futures import ThreadPoolExecutor, as_completed
 from pathlib import Path
 
 HERE = Path(__file__).resolve().parent
@@ -89,7 +90,8 @@ def arguments():
     parser = argparse.ArgumentParser(description=__doc__, formatter_class=argparse.RawDescriptionHelpFormatter)
     parser.add_argument("suites", nargs="*", metavar="suite", help=f"any of: {' '.join(names)} (default: all)")
     parser.add_argument("--full", action="store_true", help="sizes of a release: 50 kills, 5 GB, 100,000 frames")
-    parser.add_argument("--short", action="store_true", help="the short part of each suite (default: the plain suites)")
+    parser.add_argument("--short", action="store_true", help="the short part of each suite (default: those of CI)")
+    parser.add_argument("--only", choices=["plain", "extended"], help="only the suites of this run of scripts/test")
     parser.add_argument("--for", dest="paths", metavar="PATH", type=in_repository, action="append", default=[],
                         help="select the suites that cover this file or folder; may be repeated")
     parser.add_argument("--seed", type=int, default=SEED, help="of random choices (default: OTTLA_TEST_SEED, or 1)")
@@ -114,6 +116,8 @@ def arguments():
         parser.error(f"--through {options.through}: there are nodes 1 to {options.nodes}")
     if unknown:
         parser.error(f"no such suite: {' '.join(sorted(unknown))}")
+    if options.only and (options.suites or options.paths):
+        parser.error("--only selects the suites itself")
     if options.jobs < 1:
         parser.error(f"--jobs {options.jobs}: at least 1")
     if options.short and (options.full or options.cases):
@@ -130,8 +134,10 @@ def build():
 
 def chosen(options: argparse.Namespace) -> list[Suite]:
     """The suites to run, in the order in which they start."""
+    if options.only:
+        return [suite for suite in SUITES if getattr(suite, options.only)]
     if not options.suites and not options.paths:
-        return [suite for suite in SUITES if suite.plain or not options.short]
+        return [suite for suite in SUITES if suite.plain or suite.extended or not options.short]
     return [suite for suite in SUITES if suite.name in options.suites or any(map(suite.is_affected_by, options.paths))]
 
 
@@ -162,7 +168,11 @@ def run_all(programs: list[Program], jobs: int, run: Callable[[Program], Outcome
     """Runs the programs, `jobs` at a time. When this process is interrupted, they end and no other starts."""
     pool = ThreadPoolExecutor(jobs)
     try:
-        return list(pool.map(run, programs))
+        futures = [pool.submit(run, program) for program in programs]
+        for count, future in enumerate(as_completed(futures), 1):
+            future.result()
+            print(f"   {count} of {len(programs)} programs completed", flush=True)
+        return [future.result() for future in futures]
     finally:
         ENDING.set()
         pool.shutdown(wait=False, cancel_futures=True)

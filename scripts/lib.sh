@@ -7,7 +7,9 @@
 root=$(cd "$(dirname "${BASH_SOURCE[0]}")/.." && pwd)
 cache=${XDG_CACHE_HOME:-$HOME/.cache}/ottla
 export CARGO_TARGET_DIR=${CARGO_TARGET_DIR:-$cache/target}
+[[ $CARGO_TARGET_DIR = /* ]] || CARGO_TARGET_DIR=$root/$CARGO_TARGET_DIR
 binary=$CARGO_TARGET_DIR/release/ottla
+test_binary=$CARGO_TARGET_DIR/test-build/ottla
 
 say() { printf '%s\n' "$*" >&2; }
 die() { say "$*"; exit 1; }
@@ -27,6 +29,15 @@ step() {
 could_not_run() {
   say "could not run: $*"
   [ -z "${OTTLA_NOT_RUN:-}" ] || printf '%s\n' "$*" >>"$OTTLA_NOT_RUN"
+}
+
+# Runs a command that prints the results of Rust tests, and adds them to the totals of scripts/test.
+count_tests() {
+  "$@" | while IFS= read -r line; do
+    printf '%s\n' "$line"
+    [[ $line =~ ^test\ result:.*\ ([0-9]+)\ passed\;\ ([0-9]+)\ failed\;\ ([0-9]+)\ ignored ]] || continue
+    printf '%s\n' "${BASH_REMATCH[*]:1}" >>"${OTTLA_TOTALS:-/dev/null}"
+  done
 }
 
 # Prints the files that differ from where this branch left main, whether committed, staged or new.
@@ -81,7 +92,25 @@ need_build_tools() {
   # It brings the libclang that is needed; libclang-dev would be another 240 MB.
   have_libclang || missing+=(clang)
   install_packages "${missing[@]}" || die "the build tools could not be installed"
+  if may_use_system_openssl && ! have_system_openssl; then
+    (install_packages libssl-dev) || say "OpenSSL will be compiled from source, which takes a few minutes"
+  fi
   need_rust
+}
+
+# Only Debian's OpenSSL is tested; other distributions disable algorithms that Java accepts. If the target directory
+# already has the bundled one, it stays in use: each change recompiles most of Ottla.
+may_use_system_openssl() {
+  [ -z "${OPENSSL_NO_VENDOR:-}" ] && have apt-get &&
+    ! compgen -G "$CARGO_TARGET_DIR/release/build/openssl-sys-*/out/openssl-build" >/dev/null
+}
+
+have_system_openssl() { [ "$(pkg-config --variable=prefix 'openssl >= 3' 2>/dev/null)" = /usr ]; }
+
+# Sets OPENSSL_NO_VENDOR, unless the caller has: 1 links the distribution's OpenSSL, and 0 compiles the bundled one.
+choose_openssl() {
+  if may_use_system_openssl && have_system_openssl; then OPENSSL_NO_VENDOR=1; fi
+  export OPENSSL_NO_VENDOR=${OPENSSL_NO_VENDOR:-0}
 }
 
 rust_version() { sed -n 's/^rust-version = "\(.*\)"/\1/p' "$root/Cargo.toml"; }
@@ -100,6 +129,7 @@ need_rust() {
   if [ "$(printf '%s\n' "$wanted" "${have_now%%-*}" | sort -V | head -n 1)" != "$wanted" ]; then
     die "Rust $wanted or newer is required, found $have_now. With rustup: rustup update stable"
   fi
+  choose_openssl
   keep_rocksdb
   claim_target_directory
 }
@@ -190,7 +220,8 @@ build() {
   (cd "$root" && cargo build --release --locked --bin ottla) >&2
 }
 
-# Builds the broker as the wire tests and the simulation do, so that nothing is left to compile after them.
+# Builds $test_binary: incrementally, with overflow checks and the sabotages. Some suites need the file name `ottla`.
 build_for_tests() {
-  (cd "$root" && cargo optimised-test --locked --no-run --test simulation) >&2
+  (cd "$root" && cargo optimised-test --locked --no-run --test wire) >&2 &&
+    mkdir -p "${test_binary%/*}" && ln -f "$binary-test-build" "$test_binary"
 }

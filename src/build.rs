@@ -30,7 +30,7 @@ fn main() {
         assert!(
             archive.windows(FULL_SYNC_MARKER.len()).any(|bytes| bytes == FULL_SYNC_MARKER),
             "RocksDB was compiled without HAVE_FULLFSYNC, so synced data could be lost in a power failure. \
-             Set CXXFLAGS=-DHAVE_FULLFSYNC; see docs/decisions/0037-rustflags-patch.md"
+             Set CXXFLAGS=-DHAVE_FULLFSYNC; see docs/decisions/0005-one-profile.md"
         );
     }
     if is_native_linux_build() {

@@ -1,7 +1,7 @@
 #!/usr/bin/env python3
 """Checks that `ottla::` exports exactly what rust/*.txt lists, and lints the documentation of every crate.
 
-    cargo quick-clippy --workspace --features ottla/sabotage --message-format json | rust_api.py [RUSTDOC_FLAG...]
+    cargo quick-clippy --workspace --features sabotage --message-format json | rust_api.py [RUSTDOC_FLAG...]
 
 With --print, it prints the list for the workspace in the current directory instead.
 """

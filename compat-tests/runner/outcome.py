@@ -69,7 +69,7 @@ def has_passed(outcomes: list[Outcome], is_strict: bool) -> bool:
 
 
 def summarize(outcomes: list[Outcome], is_strict: bool) -> None:
-    """Prints the results, and appends what could not run to the file `OTTLA_NOT_RUN`, which scripts/test reads."""
+    """Prints the results, and appends to the files `OTTLA_NOT_RUN` and `OTTLA_TOTALS`, which scripts/test reads."""
     row = "{:24} {:10} {:>4} {:>7} {:>14} {:>15} {:>8}".format
     print("\n" + row("program", "result", "ok", "failed", "could not run", "does not apply", "seconds"))
     for it in outcomes:
@@ -84,6 +84,9 @@ def summarize(outcomes: list[Outcome], is_strict: bool) -> None:
     if path := os.environ.get("OTTLA_NOT_RUN"):
         with open(path, "a") as file:
             file.writelines(f"{line}\n" for line in describe(outcomes, "unavailable"))
+    if path := os.environ.get("OTTLA_TOTALS"):
+        with open(path, "a") as file:
+            file.writelines(f"{len(it.ok)} {len(it.failed)} {len(it.skipped)}\n" for it in outcomes)
 
 
 def describe(outcomes: list[Outcome], result: str) -> list[str]:

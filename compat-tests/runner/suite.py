@@ -42,8 +42,9 @@ class Suite:
     prepare: Prepare
     # The paths whose changes select the suite, besides its own folder.
     covers: str
-    # Whether plain scripts/test runs its short part.
+    # Whether plain scripts/test runs its short part, or else scripts/test --extended.
     plain: bool = False
+    extended: bool = False
     short: Part = Part()
     # What scripts/test installs only for the whole suite: see `need_suite_tools` in scripts/lib.sh.
     tools: str = ""

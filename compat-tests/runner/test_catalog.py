@@ -28,6 +28,10 @@ def test_every_suite_covers_existing_paths() -> None:
     assert [path for suite in SUITES for path in suite.covers.split() if not (ROOT / path).exists()] == []
 
 
+def test_no_suite_is_in_both_short_runs() -> None:
+    assert [suite.name for suite in SUITES if suite.plain and suite.extended] == []
+
+
 def test_paths_match_by_whole_components() -> None:
     assert covering("compat-tests/packaging/image-run/suite.py") == {"image-run"}
     assert "balancing" in covering("src/metadata") - covering("src/metadata/lib.rs")

@@ -72,9 +72,10 @@ def missing_toolchain(_: Namespace) -> list[Program]:
 def exit_code(work: Path, prepare: Prepare, arguments: str) -> int:
     """Runs run.py with a catalog of the suite `tried` and one that passes."""
     suites = [Suite("tried", "", prepare, "src", plain=True), Suite("good", "", shell("echo check g ok"), "src", True)]
+    files = {"OTTLA_NOT_RUN": str(work / "not-run"), "OTTLA_TOTALS": str(work / "totals")}
     run.ENDING.clear()
     with (patch.object(run, "SUITES", suites), patch.object(sys, "argv", ["run.py", *arguments.split()]),
-          patch.object(tempfile, "tempdir", str(work)), patch.dict(os.environ, OTTLA_NOT_RUN=str(work / "not-run"))):
+          patch.object(tempfile, "tempdir", str(work)), patch.dict(os.environ, files)):
         # Its `check` lines would count as results of this suite.
         with redirect_stdout(io.StringIO()):
             return run.main()
@@ -96,6 +97,12 @@ def test_exit_code(tmp_path: Path, monkeypatch: pytest.MonkeyPatch, prepare: Pre
     assert bool((tmp_path / "not-run").read_text()) == (plain != strict)
     for arguments in ("", "--full", "tried", "--short tried good", "--short --for src/tier"):
         assert exit_code(tmp_path, prepare, arguments) == strict, arguments
+
+
+def test_totals_count_passed_failed_and_skipped_checks(tmp_path: Path) -> None:
+    checks = shell("echo check a ok; echo check b ok; echo check c failed; echo check d skipped")
+    assert exit_code(tmp_path, checks, "--short") == 1
+    assert (tmp_path / "totals").read_text() == "2 1 1\n1 0 0\n"
 
 
 def test_uncovered_path_fails(tmp_path: Path) -> None:

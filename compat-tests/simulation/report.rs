@@ -60,7 +60,7 @@ impl fmt::Display for BrokenInvariant {
         write!(
             f,
             "{last_lines}seed {seed}: {message}\nonce more, with the whole trace:\n  OTTLA_SEED={seed} cargo \
-             optimised-test -p ottla --test simulation {test} -- --nocapture"
+             optimised-test --test simulation {test} -- --nocapture"
         )
     }
 }

@@ -452,7 +452,7 @@ fn transcript(connect: &dyn Fn() -> Client) -> String {
 
 #[test]
 fn rights_are_those_of_kafka() {
-    let golden = format!("{}/compat-tests/wire/rights.golden", env!("CARGO_MANIFEST_DIR"));
+    let golden = format!("{}/rights.golden", env!("CARGO_MANIFEST_DIR"));
     if let Some(address) = std::env::var_os("OTTLA_RIGHTS_AT") {
         let address = address.to_str().and_then(|address| address.parse().ok()).expect("an address");
         std::fs::write(golden, transcript(&|| Client::connect(address))).unwrap();

@@ -87,7 +87,7 @@ fn the_tests_of_every_crate_use_the_same_outside_crates() {
     let read = |file| fs::read_to_string(root().join(file)).unwrap();
     let (workspace, all) = (read("Cargo.toml"), read("src/dependencies/Cargo.toml"));
     let mut outside = keys(&workspace, "[workspace.dependencies]");
-    outside.retain(|name| !name.starts_with("ottla-"));
+    outside.retain(|name| !name.starts_with("ottla"));
     assert!(outside.contains("rocksdb"));
     assert_eq!(keys(&all, "[dependencies]"), outside, "src/dependencies/Cargo.toml must list every outside crate");
     for (name, manifest) in layers() {

@@ -178,7 +178,7 @@ fn a_long_backup_says_how_far_it_is() {
     let at = |name: &str| root.path().join(name).to_str().unwrap().to_owned();
     let broker = Broker::start(at("data").as_ref());
     broker.signal("STOP");
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(&*PROGRAM);
     command.env_clear().args(["backup", "--data-dir", &at("data"), &at("backup")]);
     let mut backup = command.stdout(Stdio::piped()).stderr(Stdio::piped()).spawn().unwrap();
     let line = BufReader::new(backup.stderr.take().unwrap()).lines().next().unwrap().unwrap();

@@ -4,12 +4,14 @@ use std::io::{BufRead, BufReader};
 use std::net::SocketAddr;
 use std::path::Path;
 use std::process::{Child, Command, Output, Stdio};
+use std::sync::LazyLock;
 
 use crate::asks::{Topic, code};
 use crate::client::Client;
 
-/// The program under test.
-pub const PROGRAM: &str = env!("CARGO_BIN_EXE_ottla");
+/// The binary under test: `OTTLA_BIN`, or else the one that was built with these tests.
+pub static PROGRAM: LazyLock<String> =
+    LazyLock::new(|| std::env::var("OTTLA_BIN").unwrap_or_else(|_| env!("CARGO_BIN_EXE_ottla-test-build").to_owned()));
 
 /// A running broker process.
 pub struct Broker {
@@ -32,7 +34,7 @@ impl Broker {
 
     /// `None` if it ends instead of serving.
     pub fn try_start(directory: &Path, settings: &[&str]) -> Option<Broker> {
-        Broker::of(PROGRAM, directory, settings).ok()
+        Broker::of(&PROGRAM, directory, settings).ok()
     }
 
     /// Starts any program that takes the arguments of ours. If it ends instead of serving, the error is what it said.
@@ -42,7 +44,7 @@ impl Broker {
 
     /// Starts one with this filter in `OTTLA_LOG`.
     pub fn logging(directory: &Path, filter: &str) -> Broker {
-        Broker::launch(Command::new(PROGRAM).env_clear().env("OTTLA_LOG", filter), directory, &[]).expect("a start")
+        Broker::launch(Command::new(&*PROGRAM).env_clear().env("OTTLA_LOG", filter), directory, &[]).expect("a start")
     }
 
     fn launch(command: &mut Command, directory: &Path, settings: &[&str]) -> Result<Broker, String> {
@@ -136,7 +138,7 @@ impl Drop for Broker {
 
 /// Runs the program with these arguments to its end.
 pub fn run(arguments: &[&str]) -> Output {
-    Command::new(PROGRAM).env_clear().args(arguments).output().expect("the program runs")
+    Command::new(&*PROGRAM).env_clear().args(arguments).output().expect("the program runs")
 }
 
 /// What a program printed.

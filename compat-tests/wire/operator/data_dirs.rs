@@ -109,7 +109,7 @@ impl Stored {
 
 /// Serves everything, or has said which directory or file is wrong.
 fn attempt(stored: &Stored, scene: &Path, order: &[&str], accident: &str) -> bool {
-    match Broker::of(PROGRAM, &log_dirs(scene, order), &[]) {
+    match Broker::of(&PROGRAM, &log_dirs(scene, order), &[]) {
         Ok(broker) => {
             assert_eq!(content(&mut broker.client(), &TOPICS), stored.content, "{accident}");
             broker.stop();
@@ -200,7 +200,7 @@ fn a_refused_start_does_not_wait_for_its_disks() {
         let scene = stored.scene();
         accident(scene.path());
         let began = Instant::now();
-        let why = Broker::of(PROGRAM, &log_dirs(scene.path(), &NAMES), &[]).err().expect("a refusal");
+        let why = Broker::of(&PROGRAM, &log_dirs(scene.path(), &NAMES), &[]).err().expect("a refusal");
         assert!(began.elapsed() < CLOSE_TIMEOUT, "{why}");
     }
 }
@@ -262,7 +262,7 @@ fn the_data_of_a_real_kafka_is_left_alone() {
         names
     };
     let before = names();
-    let refused = Broker::of(PROGRAM, root.path(), &[]).err().expect("a refusal");
+    let refused = Broker::of(&PROGRAM, root.path(), &[]).err().expect("a refusal");
     assert!(refused.contains("contains Apache Kafka data") && refused.contains("orders-0"), "{refused}");
     assert_eq!(names(), before, "no file was created");
 }
@@ -273,7 +273,7 @@ fn connections_leave_file_descriptors_to_the_disk() {
     let root = tempfile::tempdir().unwrap();
     let script = root.path().join("limited");
     let text = root.path().join("text");
-    fs::write(&text, format!("#!/bin/sh\nulimit -n 256\nexec '{PROGRAM}' \"$@\"\n")).unwrap();
+    fs::write(&text, format!("#!/bin/sh\nulimit -n 256\nexec '{}' \"$@\"\n", *PROGRAM)).unwrap();
     // A file that this process writes could not be run while a child of another test has it open.
     assert!(Command::new("install").args([&text, &script]).status().unwrap().success());
     let broker = Broker::of(script.to_str().unwrap(), &root.path().join("data"), &[]).unwrap();

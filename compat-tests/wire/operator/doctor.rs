@@ -47,7 +47,8 @@ fn what_is_no_broker_is_said() {
 #[test]
 fn a_listener_with_tls_and_sasl_is_probed_with_a_properties_file() {
     const MODULE: &str = "org.apache.kafka.common.security.plain.PlainLoginModule required";
-    let (root, samples) = (tempfile::tempdir().unwrap(), concat!(env!("CARGO_MANIFEST_DIR"), "/src/security/samples"));
+    let (root, samples) =
+        (tempfile::tempdir().unwrap(), concat!(env!("CARGO_MANIFEST_DIR"), "/../../src/security/samples"));
     let trust = format!("ssl.truststore.location={samples}/ca.pem");
     let settings = [
         // The listener keeps the name by which its address is found.

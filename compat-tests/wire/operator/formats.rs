@@ -1,7 +1,7 @@
 //! Data directories and backups as earlier releases wrote them: every one opens whole, and is converted.
 //!
 //! Each folder of `formats` is a row of [`FIXTURES`]: what a program left behind, without the files that RocksDB never
-//! reads again. `OTTLA_FORMAT_TO=compat-tests/wire/operator/formats/<name> cargo optimised-test -p ottla --test wire
+//! reads again. `OTTLA_FORMAT_TO=$PWD/compat-tests/wire/operator/formats/<name> cargo optimised-test --test wire
 //! formats` writes one with the program that was built, or with the one that `OTTLA_FORMAT_PROGRAM` names. It fills an
 //! empty directory, or converts a copy of the folder `OTTLA_FORMAT_FROM` and appends two batches. A backup goes to the
 //! folder `OTTLA_FORMAT_BACKUP`, if that is set.
@@ -94,7 +94,7 @@ impl Fixture {
         assert_eq!(has_old_value_files(directory.path()), self.format == 1);
         assert_eq!(has_sealed_files(directory.path()), self.format == 2);
         verify(directory.path());
-        let watched = WatchedBroker::start(PROGRAM, directory.path(), host);
+        let watched = WatchedBroker::start(&PROGRAM, directory.path(), host);
         self.check(&watched.broker, 0);
         watched.await_conversion();
         self.check(&watched.broker, 0);
@@ -116,14 +116,14 @@ impl Fixture {
         let directory = killed_in_time.expect("a broker that serves before it converts");
         verify(directory.path());
 
-        let watched = WatchedBroker::start(PROGRAM, directory.path(), host);
+        let watched = WatchedBroker::start(&PROGRAM, directory.path(), host);
         self.check(&watched.broker, 1);
         watched.await_conversion();
         append(&mut watched.broker.client(), self.appended + 1);
         watched.broker.kill();
         assert_converted(directory.path());
 
-        let watched = WatchedBroker::start(PROGRAM, directory.path(), host);
+        let watched = WatchedBroker::start(&PROGRAM, directory.path(), host);
         assert_eq!(watched.format(), 2);
         self.check(&watched.broker, 2);
         if self.has_transactions_and_shares {
@@ -187,7 +187,7 @@ impl WatchedBroker {
 }
 
 fn write_fixture(folder: &Path) {
-    let program = std::env::var("OTTLA_FORMAT_PROGRAM").unwrap_or_else(|_| PROGRAM.to_owned());
+    let program = std::env::var("OTTLA_FORMAT_PROGRAM").unwrap_or_else(|_| PROGRAM.clone());
     // A backup holds this path.
     let written = tempfile::Builder::new().prefix("ottla-data").rand_bytes(0).tempdir_in("/tmp").expect("a directory");
     let earlier = std::env::var_os("OTTLA_FORMAT_FROM");
@@ -213,7 +213,7 @@ fn write_fixture(folder: &Path) {
 }
 
 fn folders() -> PathBuf {
-    Path::new(env!("CARGO_MANIFEST_DIR")).join("compat-tests/wire/operator/formats")
+    Path::new(env!("CARGO_MANIFEST_DIR")).join("operator/formats")
 }
 
 fn utf8(path: &Path) -> &str {

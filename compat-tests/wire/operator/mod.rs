@@ -17,7 +17,7 @@
 //!
 //! `OTTLA_FLIPS` is the number of bytes that are changed, one at a time: 400 unless it says otherwise.
 //!
-//! These tests are a module of the wire tests' program. `scripts/check` runs them apart from the others: a process that
+//! These tests are a module of the wire tests' program. The scripts run them apart from the others: a process that
 //! is being started holds, for a moment, the file locks and sockets of every broker in this one.
 //!
 //! Invariants: no test sleeps; a broker is gone when its test ends, however it ends.

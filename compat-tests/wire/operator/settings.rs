@@ -38,7 +38,7 @@ fn an_error_names_the_file_the_line_and_the_setting() {
 
 #[test]
 fn variables_of_bitnamis_images_are_settings() {
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(&*PROGRAM);
     command.env_clear().env("KAFKA_CFG_NUM_PARTITIONS", "5").env("KAFKA_CFG_NODE_ID", "3").env("KAFKA_NODE_ID", "2");
     let said = text(&command.arg("config").output().unwrap().stdout);
     assert!(said.contains("num.partitions=5  # set\n") && said.contains("node.id=2  # set\n"), "{said}");
@@ -55,7 +55,7 @@ fn a_reader_that_has_seen_enough_is_no_failure() {
         &["--help"],
     ];
     for arguments in commands {
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(&*PROGRAM);
         command.env_clear().args(arguments).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut process = command.spawn().unwrap();
         drop(process.stdout.take());
@@ -68,7 +68,7 @@ fn a_reader_that_has_seen_enough_is_no_failure() {
 fn a_start_that_waits_for_its_quorum_can_be_stopped() {
     let root = tempfile::tempdir().unwrap();
     let log_dirs = format!("log.dirs={}", root.path().display());
-    let mut command = Command::new(PROGRAM);
+    let mut command = Command::new(&*PROGRAM);
     command.env_clear().env("CLUSTER_ID", "5L6g3nShT-eMCtK--X86sw").stdout(Stdio::piped());
     let settings = [
         log_dirs.as_str(),
@@ -95,7 +95,7 @@ fn a_signal_right_after_startup_leads_to_a_controlled_shutdown() {
     let root = tempfile::tempdir().unwrap();
     let log_dirs = format!("log.dirs={}", root.path().display());
     for _ in 0..10 {
-        let mut command = Command::new(PROGRAM);
+        let mut command = Command::new(&*PROGRAM);
         for setting in [log_dirs.as_str(), "listeners=PLAINTEXT://127.0.0.1:0", "ottla.metrics.listener="] {
             command.args(["--override", setting]);
         }

@@ -148,7 +148,7 @@ fn sweep(connect: &dyn Fn(bool) -> Client) -> String {
 
 #[test]
 fn every_other_api_is_refused_as_by_kafka() {
-    let golden = format!("{}/compat-tests/wire/rights/sweep.golden", env!("CARGO_MANIFEST_DIR"));
+    let golden = format!("{}/rights/sweep.golden", env!("CARGO_MANIFEST_DIR"));
     if let Some(addresses) = std::env::var_os("OTTLA_SWEEP_AT").and_then(|text| text.into_string().ok()) {
         let addresses: Vec<_> = addresses.split(',').map(|address| address.parse().expect("an address")).collect();
         return std::fs::write(golden, sweep(&|controller| Client::connect(addresses[usize::from(controller)])))
