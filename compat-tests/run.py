@@ -66,13 +66,15 @@ def main():
     os.environ["OTTLA_KAFKA_SCRIPTS"] = str(Path(options.kafka_scripts).resolve())
     os.environ["PYTHONPATH"] = str(HERE)
     os.environ["PYTHONDONTWRITEBYTECODE"] = "1"
-    if options.against == "ottla":
+    if options.against == "ottla" and not options.prepare:
         os.environ["OTTLA_BIN"] = str(Path(os.environ.get("OTTLA_BIN") or build()).resolve())
-    work = Path(tempfile.mkdtemp(prefix="ottla-compat-"))
     # Everything is built first: a compiler beside a suite would take its time away.
     programs, outcomes = [], []
     for suite in selected:
         programs += prepare(suite, options, outcomes)
+    if options.prepare:
+        return 1 if outcomes else 0
+    work = Path(tempfile.mkdtemp(prefix="ottla-compat-"))
     outcomes += run_all(programs, options.jobs, lambda program: run_and_tell(program, work / program.label, options))
     is_strict = bool(options.suites or options.paths or not options.short)
     summarize(outcomes, is_strict)
@@ -108,6 +110,7 @@ def arguments():
     parser.add_argument("--minutes", help="long-life, endurance, soak: how long it runs; chaos: how long all at once")
     parser.add_argument("--frames", help="hostile: how many mutated frames")
     parser.add_argument("--keep", action="store_true", help="keep logs and data even when all passed")
+    parser.add_argument("--prepare", action="store_true", help="only download and build the clients of the suites")
     parser.add_argument("--list", action="store_true", help="list the selected suites")
     parser.add_argument("--list-tools", action="store_true", help="list the extra tools that the selected suites need")
     options = parser.parse_args()

@@ -105,6 +105,11 @@ def test_totals_count_passed_failed_and_skipped_checks(tmp_path: Path) -> None:
     assert (tmp_path / "totals").read_text() == "2 1 1\n1 0 0\n"
 
 
+def test_prepare_runs_no_program(tmp_path: Path) -> None:
+    assert exit_code(tmp_path, shell("echo check a failed"), "--short --prepare") == 0
+    assert exit_code(tmp_path, missing_toolchain, "--short --prepare") == 1
+
+
 def test_uncovered_path_fails(tmp_path: Path) -> None:
     assert exit_code(tmp_path, shell("echo check a ok"), "--for LICENSE") == 1
 
