@@ -216,7 +216,7 @@ claim_target_directory() {
 
 # Builds the broker.
 build() {
-  [ -x "$binary" ] || say "first build: 20 to 30 minutes on two cores"
+  [ -x "$binary" ] || say "first build: about 8 minutes on two fast cores, and up to 25 on slow ones"
   (cd "$root" && cargo build --release --locked --bin ottla) >&2
 }
 
