@@ -228,7 +228,8 @@ SUITES = [
           pytest_folder("runner"),
           covers="compat-tests/run.py compat-tests/catalog.py compat-tests/suites.py compat-tests/harness "
                  "scripts/test scripts/lib.sh scripts/build-commit compat-tests/bench/page docs/BENCHMARKS.md "
-                 "docs/benchmarks README.md Cargo.toml Cargo.lock .cargo .ci",
+                 "docs/benchmarks README.md Cargo.toml Cargo.lock .cargo src/dependencies "
+                 "compat-tests/wire/Cargo.toml compat-tests/simulation/Cargo.toml",
           extended=True),
     Suite("image", "what the container image starts with, in a scratch root; takes root",
           suites.image, covers="docker"),

@@ -72,6 +72,8 @@ def main():
     programs, outcomes = [], []
     for suite in selected:
         programs += prepare(suite, options, outcomes)
+        if options.prepare and any(outcome.failed for outcome in outcomes):
+            break
     if options.prepare:
         return 1 if outcomes else 0
     work = Path(tempfile.mkdtemp(prefix="ottla-compat-"))

@@ -98,17 +98,17 @@ need_build_tools() {
   need_rust
 }
 
-# Only Debian's OpenSSL is tested; other distributions disable algorithms that Java accepts. If the target directory
-# already has the bundled one, it stays in use: each change recompiles most of Ottla.
-may_use_system_openssl() {
-  [ -z "${OPENSSL_NO_VENDOR:-}" ] && have apt-get &&
-    ! compgen -G "$CARGO_TARGET_DIR/release/build/openssl-sys-*/out/openssl-build" >/dev/null
-}
+# Only Debian's OpenSSL is tested; other distributions disable algorithms that Java accepts.
+may_use_system_openssl() { [ -z "${OPENSSL_NO_VENDOR:-}" ] && have apt-get && ! have_bundled_openssl; }
+
+have_bundled_openssl() { compgen -G "$CARGO_TARGET_DIR/release/build/openssl-sys-*/out/openssl-build" >/dev/null; }
 
 have_system_openssl() { [ "$(pkg-config --variable=prefix 'openssl >= 3' 2>/dev/null)" = /usr ]; }
 
-# Sets OPENSSL_NO_VENDOR, unless the caller has: 1 links the distribution's OpenSSL, and 0 compiles the bundled one.
+# Sets OPENSSL_NO_VENDOR: 1 links the distribution's OpenSSL, and 0 compiles the bundled one. Once the target directory
+# has the bundled one, it stays in use, because each change recompiles most of Ottla. Otherwise the caller's value wins.
 choose_openssl() {
+  if have_bundled_openssl; then OPENSSL_NO_VENDOR=0; fi
   if may_use_system_openssl && have_system_openssl; then OPENSSL_NO_VENDOR=1; fi
   export OPENSSL_NO_VENDOR=${OPENSSL_NO_VENDOR:-0}
 }

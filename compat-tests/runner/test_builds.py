@@ -40,20 +40,29 @@ def compiled_again(command: str) -> list[dict[str, Any]]:
     return [unit for unit in units(command) if unit["pkg_id"] in packages and unit["identity"] not in built]
 
 
+def advice(command: str) -> str:
+    def features(of: str) -> set[str]:
+        return {f"{unit['target']['name']}/{feature}" for unit in units(of) for feature in unit["features"]}
+
+    released = {unit["target"]["name"] for unit in units(RELEASE)}
+    added = sorted(it for it in features(command) - features(RELEASE) if it.split("/")[0] in released)
+    return f"tests add the features {added}: enable those of third-party crates in [workspace.dependencies]"
+
+
 def is_ottla(unit: dict[str, Any]) -> bool:
     return unit["target"]["name"].startswith("ottla") or unit["target"]["src_path"] == str(ROOT / "src/build.rs")
 
 
 @pytest.mark.parametrize("command", ON_RELEASE_LIBRARIES)
 def test_release_libraries_are_reused(command: str) -> None:
-    assert [unit["pkg_id"] for unit in compiled_again(command)] == []
+    assert [unit["pkg_id"] for unit in compiled_again(command)] == [], advice(command)
 
 
 @pytest.mark.parametrize("command", INCREMENTAL)
 def test_third_party_crates_are_compiled_once(command: str) -> None:
     again = compiled_again(command)
     assert any(map(is_ottla, again))
-    assert [unit["pkg_id"] for unit in again if not is_ottla(unit)] == []
+    assert [unit["pkg_id"] for unit in again if not is_ottla(unit)] == [], advice(command)
 
 
 @pytest.mark.parametrize("command", INCREMENTAL)
@@ -62,6 +71,7 @@ def test_no_test_build_replaces_the_release_binary(command: str) -> None:
     assert "ottla" not in binaries
 
 
-def test_quick_test_optimizes_no_crate_of_ottla() -> None:
-    optimized = [unit for unit in units("quick-test") if is_ottla(unit) and unit["profile"]["opt_level"] != "0"]
-    assert [unit["pkg_id"] for unit in optimized] == [], "add them to quick-test in .cargo/config.toml"
+@pytest.mark.parametrize(("alias", "levels"), [("quick-test", ["0"]), ("optimised-test", ["0", "1"])])
+def test_aliases_lower_the_level_of_every_crate(alias: str, levels: list[str]) -> None:
+    optimized = [unit for unit in units(alias) if is_ottla(unit) and unit["profile"]["opt_level"] not in levels]
+    assert [unit["pkg_id"] for unit in optimized] == [], f"add them to {alias} in .cargo/config.toml"

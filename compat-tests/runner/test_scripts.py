@@ -24,6 +24,7 @@ cargo() {
   esac
 }
 """
+COMPILE_OPENSSL = "mkdir -p $CARGO_TARGET_DIR/release/build/openssl-sys-0/out/openssl-build"
 FILES = {
     "scripts/check": '#!/usr/bin/env bash\nsource scripts/lib.sh\n'
                      'say "scripts/check $* seeds=$OTTLA_TEST_SEED,$OTTLA_SAMPLE_SEED,$PROPTEST_RNG_SEED"\n'
@@ -124,7 +125,8 @@ def test_incomplete_run_never_says_all_passed(clone: Path, option: str, code: in
     pytest.param("have_system_openssl() { false; }", "0", id="not_installed"),
     pytest.param("have() { false; }", "0", id="other_distribution"),
     pytest.param("OPENSSL_NO_VENDOR=0", "0", id="package"),
-    pytest.param("mkdir -p $CARGO_TARGET_DIR/release/build/openssl-sys-0/out/openssl-build", "0", id="compiled"),
+    pytest.param(COMPILE_OPENSSL, "0", id="compiled"),
+    pytest.param(f"choose_openssl; {COMPILE_OPENSSL}", "0", id="compiled_later"),
 ])
 def test_choice_of_openssl(clone: Path, before: str, chosen: str) -> None:
     on_debian = "source scripts/lib.sh; have() { :; }; have_system_openssl() { :; }"

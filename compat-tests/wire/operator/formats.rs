@@ -4,7 +4,7 @@
 //! reads again. `OTTLA_FORMAT_TO=$PWD/compat-tests/wire/operator/formats/<name> cargo optimised-test --test wire
 //! formats` writes one with the program that was built, or with the one that `OTTLA_FORMAT_PROGRAM` names. It fills an
 //! empty directory, or converts a copy of the folder `OTTLA_FORMAT_FROM` and appends two batches. A backup goes to the
-//! folder `OTTLA_FORMAT_BACKUP`, if that is set.
+//! folder `OTTLA_FORMAT_BACKUP`, if that is set. Relative paths start in `compat-tests/wire`.
 
 mod shares;
 mod transactions;
