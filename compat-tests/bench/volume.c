@@ -4,6 +4,9 @@
 // writes share both limits, and are served in order. The kernel's counts for the calling thread tell what a call has
 // read from the device or written, so cache hits and sockets are free. A write into the page cache is charged, but
 // returns at once unless the volume is more than a second behind. A sync is one operation.
+//
+// The kernel counts a read for the thread that submits it. Read-ahead that a raw fadvise starts is therefore charged in
+// full, but only at that thread's next call below, which then waits for all of it. Other threads see the pages earlier.
 #define _GNU_SOURCE
 #include <errno.h>
 #include <fcntl.h>
@@ -76,8 +79,12 @@ ssize_t pread64(int file, void *buffer, size_t bytes, off64_t at) {
     return pread(file, buffer, bytes, at);
 }
 
-ssize_t sendfile64(int socket, int file, off64_t *at, size_t bytes) {
+ssize_t sendfile(int socket, int file, off_t *at, size_t bytes) {
     return charged(syscall(SYS_sendfile, socket, file, at, bytes), -1);
+}
+
+ssize_t sendfile64(int socket, int file, off64_t *at, size_t bytes) {
+    return sendfile(socket, file, at, bytes);
 }
 
 ssize_t write(int file, const void *buffer, size_t bytes) {

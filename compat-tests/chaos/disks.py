@@ -7,6 +7,7 @@ import asks
 import shims
 from bed import LENGTH, TOPIC, Witness
 from harness import load
+from harness.sick_disk import flip_bit
 from harness.volume import Volume, ask, await_state
 
 VOLUME_BYTES = 400 << 20
@@ -224,12 +225,9 @@ def flip(node, record):
     """Makes one byte of a stored record another, in the value log and in a sealed file: it may be in both."""
     flipped = False
     for path in [*node.data.glob("records/values/*"), *node.data.glob("records/sealed/*")]:
-        data = path.read_bytes()
-        at = data.find(record)
+        at = path.read_bytes().find(record)
         if at >= 0:
-            with open(path, "r+b") as file:
-                file.seek(at + len(record) // 2)
-                file.write(bytes([data[at + len(record) // 2] ^ 0x40]))
+            flip_bit(path, at + len(record) // 2, 6)
             flipped = True
     if not flipped:
         raise AssertionError("the record is not stored where it was looked for")

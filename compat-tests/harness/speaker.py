@@ -82,6 +82,12 @@ def decode(kind: Kind, source: io.BytesIO) -> Any:
     return struct.unpack(NUMBERS[kind], source.read(struct.calcsize(NUMBERS[kind])))[0]
 
 
+def request(api: str, version: int, /, **fields: Any) -> bytes:
+    """The frame of a request, with its length."""
+    key, shape = SHAPES[api, "request", version]
+    return encode("bytes", struct.pack(">hhi", key, version, 1) + encode("str", "speaker") + encode(shape, fields))
+
+
 class Speaker:
     """One connection, with one request at a time."""
 
@@ -94,13 +100,14 @@ class Speaker:
 
     def call(self, api: str, version: int, /, **fields: Any) -> Any:
         """Sends a request. Returns the answer, which must have the shape of its version to the last byte."""
-        key, shape = SHAPES[api, "request", version]
-        frame = struct.pack(">hhi", key, version, 1) + encode("str", "speaker") + encode(shape, fields)
-        self.stream.write(encode("bytes", frame))
+        self.stream.write(request(api, version, **fields))
         self.stream.flush()
         if not (size := self.stream.read(4)):
             raise ConnectionResetError(f"{api} v{version} is not answered")
-        source = io.BytesIO(self.stream.read(int.from_bytes(size, "big"))[4:])
+        length = int.from_bytes(size, "big")
+        if len(frame := self.stream.read(length)) < length:
+            raise ConnectionResetError(f"{api} v{version}: closed after {len(frame)} of {length} bytes")
+        source = io.BytesIO(frame[4:])
         answer = decode(SHAPES[api, "response", version][1], source)
         assert not source.read(), f"{api} v{version}: bytes are left over"
         return answer

@@ -44,10 +44,8 @@ SETTINGS = {
     "log.retention.check.interval.ms": "500",
     "log.cleaner.backoff.ms": "500",
     "ottla.seal.delay.ms": "1000",
-    # Without caches, reads reach the disk and its faults.
+    # With a small tail cache, reads reach the files and its faults.
     "ottla.tail.cache.bytes": "16384",
-    "ottla.read.cache.bytes": "0",
-    "ottla.idle.memory.percent": "0",
     # A binary that does not know these only logs a warning.
     "ottla.disk.stall.timeout.ms": "3000",
     "ottla.scrub.interval.ms": "1000",
@@ -106,6 +104,8 @@ class Deployment(Cluster):
                 volume = self.cleanup.enter_context(Volume("tmpfs", self.work / f"node-{node.number}", VOLUME_BYTES))
                 self.volumes[node.number] = volume
                 node.data = volume.path / "data"
+                # A page of tmpfs cannot be evicted, so a flipped bit would be hidden in a page that is trusted.
+                node.settings["ottla.read.verification.ms"] = "0"
             if Need.COMPILER in self.needs:
                 self.disks[node.number] = SickDisk(node)
         if self.tier:

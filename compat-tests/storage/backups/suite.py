@@ -22,6 +22,7 @@ from harness import load
 from harness.broker import Broker, Target, free_ports
 from harness.cluster import CLUSTER_ID, Cluster
 from harness.reading import to_the_end
+from harness.sick_disk import flip_bit
 from harness.stores import SECRET, Stores
 from harness.waiting import LIMIT_S, until
 
@@ -150,7 +151,8 @@ def verify_all(cluster: Cluster, work: Path) -> None:
         file.write_text(text)
     for backup in backups[1:3]:
         (values,) = (path for path in backup.rglob("*.values") if b"value 42" in path.read_bytes())
-        values.write_bytes(values.read_bytes().replace(b"value 42", b"value 43"))
+        for found in re.finditer(b"value 42", values.read_bytes()):
+            flip_bit(values, found.end() - 1)
         ottla("verify", backup, code=1, says="damaged: ")
 
 

@@ -15,6 +15,7 @@ from bench import wire
 from harness import load
 from harness.broker import Broker
 from harness.cluster import Cluster
+from harness.sick_disk import flip_bits
 from harness.speaker import Speaker
 from harness.waiting import LIMIT_S, until
 
@@ -154,10 +155,8 @@ def test_changed_byte(work: Path) -> None:
     original = broker.data
     for name, change in (("flipped", b"\x01"), ("unnoticed", UNNOTICED)):
         broker.data = shutil.copytree(original, work / name, ignore=shutil.ignore_patterns("*.sock"))
-        data = bytearray((broker.data / file).read_bytes())
         for index, byte in enumerate(change, line["at"] + 61 + 32 + 8):
-            data[index] ^= byte
-        (broker.data / file).write_bytes(data)
+            flip_bits(broker.data / file, index, byte)
         is_unnoticed = change == UNNOTICED
         ottla("verify", broker.data, "--without-keys", code=0 if is_unnoticed else 1)
         ottla("verify", broker.data, *flags(key), code=1, says="modified after it was encrypted" * is_unnoticed)

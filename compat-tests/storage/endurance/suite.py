@@ -39,8 +39,6 @@ def main() -> int:
     report = Report()
     settings = {"log.retention.check.interval.ms": "2000", "log.cleaner.backoff.ms": "2000",
                 "log.initial.task.delay.ms": "1000", "transaction.state.log.num.partitions": "1",
-                # Otherwise the caches grow and shrink with the consumers' lag, by more than a leak would add.
-                "ottla.idle.memory.percent": "0",
                 "ottla.seal.delay.ms": str(int(SEAL_DELAY_S * scale * 1000)),
                 "ottla.reclaim.delay.max.ms": str(int(RECLAIM_DELAY_S * scale * 1000))}
     with Broker(Target.from_env(), os.environ["OTTLA_WORK"], settings) as broker:

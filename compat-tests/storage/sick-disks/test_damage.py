@@ -29,8 +29,8 @@ from harness.speaker import Speaker
 from harness.volume import ask
 from harness.waiting import LIMIT_S, until
 
-# Every read goes to the disk.
-UNCACHED = {"ottla.tail.cache.bytes": "0", "ottla.idle.memory.percent": "0"}
+# Every read goes to a file.
+UNCACHED = {"ottla.tail.cache.bytes": "0"}
 SKIP = "skip-damaged --topic orders --partition 0"
 
 
