@@ -28,6 +28,14 @@ SUITES = [
           pytest_folder("sick-disks"),
           covers="src/storage src/partitions src/server src/monitoring src/network compat-tests/harness", extended=True,
           short=Part(cases="flipped_bit idle_disk without_a_good_copy rebuilds_its_damaged_index")),
+    Suite("reads", "lagging, slow and stalled clients; damage behind the page cache; the memory limit with 64 CPUs",
+          pytest_folder("reads"),
+          covers="src/storage src/network src/partitions/fetch src/partitions/fetch.rs src/partitions/fetcher "
+                 "src/partitions/fetcher.rs src/base/memory src/base/memory.rs src/main.rs compat-tests/chaos/shim.c "
+                 "compat-tests/chaos/shims.py",
+          extended=True,
+          short=Part(cases="readers_of_15_mb stalled_senders erasure-plain-direct reuse-queued-buffered evicted-epoch "
+                           "expired-records not_shrunk[encrypted] 64_cpus[256]")),
     Suite("disk-traffic", "bytes written and read per byte, on a fast and a saturated disk; disk use with retention",
           pytest_folder("disk-traffic"), covers="src/storage/engine src/partitions/fetcher.rs"),
     Suite("compaction", "the last value of each key stays, at its offset, and nothing else",

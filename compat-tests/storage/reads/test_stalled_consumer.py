@@ -1,0 +1,97 @@
+"""A consumer that stalls in mid-response gets the right bytes or a closed connection, whatever happens to the file."""
+
+from collections.abc import Callable
+from pathlib import Path
+
+import pytest
+from reads_kit import (FROM_FILES, MIB, Site, batch_of, discard_response, fetch, fetch_request, produce, receive,
+                       response_size)
+
+from harness import admin_requests
+from harness.speaker import Speaker
+from harness.waiting import until
+
+COUNT, RECORD_BYTES, OTHER_PARTITIONS = 60, 100_000, 100
+# This record lies 5 MB into the response, far beyond the socket's buffers.
+ERASED = 50
+RECLAIMS = {"log.retention.check.interval.ms": "200", "log.cleaner.backoff.ms": "200",
+            "ottla.reclaim.delay.max.ms": "1000"}
+
+
+def delete_records(site: Site) -> None:
+    topics = [{"name": "events", "partitions": [{"partition_index": 0, "offset": COUNT}]}]
+    response = Speaker(site.connect()).call("DeleteRecords", 1, topics=topics, timeout_ms=60_000)
+    assert response["topics"][0]["partitions"][0]["error_code"] == 0
+
+
+def delete_topic(site: Site) -> None:
+    site.ottla("topics delete events --yes")
+
+
+def compaction(site: Site) -> None:
+    admin_requests.alter_topic(site.bootstrap, "events", {"cleanup.policy": "compact", "max.compaction.lag.ms": "100"})
+    site.fill("events", COUNT - 5, 10)
+    client = Speaker(site.connect())
+    # Only a later write makes the newest records eligible.
+    until("the compaction", lambda: site.fill("events", 1, 10) and len(fetch(client, "events")["records"]) < MIB * 0.9)
+
+
+def erasure(site: Site) -> None:
+    site.ottla(f"erase --topic events --key k{ERASED} --yes")
+    assert site.deleted_open_files() == []
+
+
+def reuse(site: Site, files: int = 3) -> None:
+    """Writes until there are `files` new value files. Under this load, sealed ones are kept and overwritten."""
+    client, batch, seen = Speaker(site.connect()), batch_of(30_000), set[Path]()
+
+    def write() -> bool:
+        # A file with few partitions would stay in place, and one on a saturated disk would not become a spare.
+        for partition in range(OTHER_PARTITIONS):
+            produce(client, "other", batch, partition)
+        seen.update((site.entry.data / "records" / "values").glob("*.values"))
+        return len(seen) > files
+
+    until("several new value files", write)
+
+
+# `queued`: the socket has taken the whole response, so only the kernel still refers to the file's pages.
+@pytest.mark.parametrize("io", ["direct", "buffered"])
+@pytest.mark.parametrize("link_kind", ["plain", "tls", "queued"])
+@pytest.mark.parametrize("change", [delete_records, delete_topic, compaction, erasure, reuse])
+def test_stalled_during(work: Path, change: Callable[[Site], None], link_kind: str, io: str) -> None:
+    settings = {**FROM_FILES, **({} if change is reuse else RECLAIMS), "ottla.direct.io": str(io == "direct").lower()}
+    folder, size = "values" if change is reuse else "sealed", MIB // 2 if link_kind == "queued" else 8 * MIB
+    with Site(work, settings) as site:
+        site.create("events")
+        site.create("other", partitions=OTHER_PARTITIONS)
+        if change is reuse:
+            # The first value file never becomes a spare.
+            reuse(site, 1)
+        values = site.fill("events", COUNT, RECORD_BYTES)
+        if change is not reuse:
+            site.seal(values[-1])
+        expected = fetch(Speaker(site.connect()), "events", 0, size)["records"]
+        assert link_kind == "queued" or values[-1] in expected
+        link = site.connect(tls=link_kind == "tls", narrow=link_kind != "queued")
+        link.sendall(fetch_request("events", COUNT - 1, 1))
+        header_bytes = discard_response(link) - len(fetch(Speaker(site.connect()), "events", COUNT - 1, 1)["records"])
+        link.sendall(fetch_request("events", 0, size))
+        assert response_size(link) == header_bytes + len(expected)
+        files = site.holders(folder, values[ERASED if change is erasure else 0])
+        assert files
+
+        with files[0].open("rb") as file:
+            change(site)
+            until("the file is deleted", lambda: not any(path.exists() for path in files), limit_s=30)
+            # This replaces what the freed blocks and pages held.
+            site.fill("other", COUNT, RECORD_BYTES)
+            is_overwritten = values[0] not in file.read()
+
+        received = receive(link, header_bytes + len(expected))[header_bytes:]
+        print(f"received {len(received)} of {len(expected)} bytes; file overwritten or truncated: {is_overwritten}")
+        is_right, has_erased = expected.startswith(received), values[ERASED][:64] in received
+        assert is_right, "the consumer received wrong bytes"
+        assert not (change is erasure and has_erased), "the consumer received the erased record"
+        link.close()
+        until("the deleted files are closed", site.deleted_open_files, lambda names: not names, limit_s=30)
