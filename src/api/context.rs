@@ -354,6 +354,13 @@ pub struct Connection {
     /// See [`take_retained_bytes`]; 0 if the last request has not set it.
     pub(super) retained_bytes: AtomicUsize,
     pub(super) sequence_gaps: SequenceGaps,
+    /// See [`allow_deferred_records`].
+    pub(super) sends_deferred_records: bool,
+}
+
+/// Lets the responses on `connection` have deferred records. Its owner must send them as `ottla_wire::reply` describes.
+pub fn allow_deferred_records(connection: &mut Connection) {
+    connection.sends_deferred_records = true;
 }
 
 /// The memory that the request just dispatched on `connection` holds until its response is written, if it has handed
@@ -397,6 +404,7 @@ impl Connection {
             timer: Mutex::default(),
             retained_bytes: AtomicUsize::new(0),
             sequence_gaps: SequenceGaps::default(),
+            sends_deferred_records: false,
         }
     }
 

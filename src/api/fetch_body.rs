@@ -6,12 +6,14 @@
 use bytes::{BufMut, Bytes, BytesMut};
 
 use super::redirects::Node;
+use ottla_base::deferred_records::ResponsePart;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::varint::put_varint;
 use ottla_broker::fetch_session::FetchKey;
-use ottla_partitions::Divergence;
 use ottla_partitions::private_fields::DURABLE_ENDS_TAG;
+use ottla_partitions::{DeferredReads, Divergence};
+use ottla_wire::reply::{Body, streamed_body};
 
 /// From this version on an answer names the leaders of partitions that are led elsewhere (KIP-951).
 pub const NAMES_LEADERS_SINCE: i16 = 16;
@@ -71,6 +73,11 @@ pub(super) struct BodyWriter {
     done: Vec<Bytes>,
     pub(super) current: BytesMut,
     copied_bytes_left: usize,
+    /// What follows `done`, from the first deferred records on.
+    streamed: Vec<ResponsePart>,
+    /// By the number of partitions before each, and that number for the next one.
+    pub(super) deferred: DeferredReads,
+    partitions: usize,
 }
 
 impl Fetched {
@@ -81,9 +88,19 @@ impl Fetched {
 
     /// The same. `confirms_durable_ends` tells a follower that it may fetch while it syncs.
     pub fn encode_for(self, version: i16, confirms_durable_ends: bool) -> Vec<Bytes> {
-        let mut body = BodyWriter::new(version);
+        let mut body = self.write(BodyWriter::new(version), confirms_durable_ends);
+        body.cut();
+        body.done
+    }
+
+    /// The same, with the batches that some partitions have deferred.
+    pub(crate) fn encode_streamed(self, version: i16, confirms_durable_ends: bool, deferred: DeferredReads) -> Body {
+        self.write(BodyWriter { deferred, ..BodyWriter::new(version) }, confirms_durable_ends).finish()
+    }
+
+    fn write(self, mut body: BodyWriter, confirms_durable_ends: bool) -> BodyWriter {
         body.current.put_i32(self.throttle_time_ms);
-        if version >= 7 {
+        if body.version >= 7 {
             body.current.put_i16(self.error.code());
             body.current.put_i32(self.session_id);
         }
@@ -93,7 +110,7 @@ impl Fetched {
             body.topic(partitions);
         }
         body.last_tags(&self.nodes, confirms_durable_ends);
-        body.finish()
+        body
     }
 }
 
@@ -117,7 +134,15 @@ impl BodyWriter {
     /// A body with the lengths and tags of this version of Fetch.
     pub(super) fn new(version: i16) -> BodyWriter {
         let current = BytesMut::with_capacity(256 + COPIED_BYTES_MAX);
-        BodyWriter { version, done: Vec::new(), current, copied_bytes_left: COPIED_BYTES_MAX }
+        BodyWriter {
+            version,
+            done: Vec::new(),
+            current,
+            copied_bytes_left: COPIED_BYTES_MAX,
+            streamed: Vec::new(),
+            deferred: DeferredReads::new(),
+            partitions: 0,
+        }
     }
 
     fn flexible(&self) -> bool {
@@ -252,29 +277,40 @@ impl BodyWriter {
     }
 
     pub(super) fn records(&mut self, batches: Vec<Bytes>) {
-        let length: usize = batches.iter().map(Bytes::len).sum();
+        let deferred = self.deferred.remove(&self.partitions).unwrap_or_default();
+        self.partitions += 1;
+        let length = batches.iter().map(Bytes::len).sum::<usize>() + deferred.bytes();
         if self.flexible() {
             self.varint(length as u32 + 1);
         } else {
             self.current.put_i32(length as i32);
         }
-        if length <= self.copied_bytes_left {
+        if length <= self.copied_bytes_left && deferred.pieces.is_empty() {
             self.copied_bytes_left -= length;
             return batches.iter().for_each(|batch| self.current.put_slice(batch));
         }
         self.cut();
-        self.done.extend(batches);
+        self.add(batches);
+        self.streamed.extend(deferred.pieces.into_iter().map(ResponsePart::Deferred));
     }
 
     fn cut(&mut self) {
         if !self.current.is_empty() {
-            self.done.push(self.current.split().freeze());
+            let piece = self.current.split().freeze();
+            self.add([piece]);
         }
     }
 
-    pub(super) fn finish(mut self) -> Vec<Bytes> {
+    fn add(&mut self, pieces: impl IntoIterator<Item = Bytes>) {
+        match self.streamed.is_empty() {
+            true => self.done.extend(pieces),
+            false => self.streamed.extend(pieces.into_iter().map(ResponsePart::Bytes)),
+        }
+    }
+
+    pub(super) fn finish(mut self) -> Body {
         self.cut();
-        self.done
+        streamed_body(self.done, self.streamed)
     }
 }
 

@@ -8,10 +8,10 @@ use kafka_protocol::messages::metadata_response::{MetadataResponsePartition, Met
 
 use crate::translate::{broker_ids, topic_name};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::check_topic_name;
 use ottla_base::ids::internal_topics::is_internal;
+use ottla_base::ids::{BrokerId, check_topic_name};
 use ottla_broker::endpoints;
-use ottla_metadata::{ClusterImage, PartitionRegistration, Topic};
+use ottla_metadata::{Broker, ClusterImage, PartitionRegistration, Topic};
 
 /// The image as a caller on one listener sees it through one version.
 pub struct TopicView<'a> {
@@ -39,7 +39,11 @@ impl TopicView<'_> {
 
     /// A topic that exists.
     pub fn topic(&self, topic: &Topic) -> MetadataResponseTopic {
-        let partitions = topic.partitions.iter().zip(0..).map(|(partition, index)| self.partition(index, partition));
+        let reachable = endpoints::brokers(self.image, self.listener).into_iter().filter(|(broker, _)| !broker.fenced);
+        let reachable: Vec<&Broker> = reachable.map(|(broker, _)| &**broker).collect();
+        let partitions = topic.partitions.iter().zip(0..).map(|(partition, index)| {
+            healthy_partition(index, partition, &reachable).unwrap_or_else(|| self.partition(index, partition))
+        });
         MetadataResponseTopic::default()
             .with_name(Some(topic_name(&topic.name)))
             .with_topic_id(topic.id.into())
@@ -73,12 +77,36 @@ impl TopicView<'_> {
     }
 }
 
+/// A partition whose leader and replicas are all among the `reachable` brokers, in online directories. It looks the
+/// same in every version, and needs no search of the image.
+fn healthy_partition(
+    index: i32,
+    partition: &PartitionRegistration,
+    reachable: &[&Broker],
+) -> Option<MetadataResponsePartition> {
+    let is_online = |id: &BrokerId| {
+        let found = reachable.binary_search_by_key(id, |broker| broker.id);
+        found.is_ok_and(|at| reachable[at].has_online(partition.directory(*id)))
+    };
+    let leader = partition.leader.filter(|leader| partition.replicas.contains(leader))?;
+    let has_known_isr = partition.isr.iter().all(|id| partition.replicas.contains(id));
+    (has_known_isr && partition.replicas.iter().all(is_online)).then(|| {
+        let mut shown = MetadataResponsePartition::default();
+        shown.partition_index = index;
+        shown.leader_id = WireBrokerId(leader.0);
+        shown.leader_epoch = partition.leader_epoch;
+        shown.replica_nodes = broker_ids(&partition.replicas);
+        shown.isr_nodes = broker_ids(&partition.isr);
+        shown
+    })
+}
+
 #[cfg(test)]
 mod tests {
 
     use super::*;
-    use ottla_base::ids::{BrokerId, KafkaUuid};
-    use ottla_metadata::{Broker, Endpoint, MetadataRecord};
+    use ottla_base::ids::KafkaUuid;
+    use ottla_metadata::{Endpoint, MetadataRecord};
 
     fn broker(id: i32, listener: &str, fenced: bool) -> MetadataRecord {
         let endpoint =

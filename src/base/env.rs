@@ -7,12 +7,14 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is the door")]
 
 mod aside;
+mod client_socket;
 mod deferred;
 mod duplex;
 pub mod low_priority;
 #[doc(hidden)]
 pub mod memory;
 mod names;
+mod sender_threads;
 mod supervision;
 mod timer;
 
@@ -42,9 +44,11 @@ use crate::ids::{KafkaUuid, WallMillis};
 use crate::memory::{MemoryBudget, MemoryShares};
 use crate::system;
 
+pub use client_socket::{ClientListener, ClientSocket, ClientStream};
 pub use deferred::{deferring, notify_soon};
 pub use duplex::Duplex;
 pub use names::canonical_host_name;
+pub use sender_threads::SenderThreads;
 pub use supervision::{PanicRecord, record_panic, recorded_panics, run_vital, spawn_vital, vital_failure};
 pub use timer::ReusedTimer;
 
@@ -427,7 +431,7 @@ impl Env {
     }
 }
 
-/// As [`Env::blocking`], for reads that the I/O scheduler may delay. They take at most half of the threads.
+/// As [`Env::blocking`], for the reads of consumers. They take at most half of the threads.
 pub async fn delayable_blocking<T: Send + 'static>(env: &Env, work: impl FnOnce() -> T + Send + 'static) -> T {
     if env.0.simulated {
         return work();
@@ -488,13 +492,7 @@ struct KernelListener {
 
 impl Net for KernelNet {
     fn bind<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Listener>>> {
-        Box::pin(async move {
-            let sockets = match host {
-                "" | "0.0.0.0" | "::" => vec![bind_everywhere(port).await?],
-                _ => names::bind_name(host, port).await?,
-            };
-            Ok(Box::new(KernelListener { sockets, turn: AtomicUsize::new(0) }) as Box<dyn Listener>)
-        })
+        Box::pin(async move { Ok(Box::new(KernelListener::bind(host, port).await?) as Box<dyn Listener>) })
     }
 
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
@@ -531,21 +529,36 @@ fn bind_both(port: u16) -> io::Result<tokio::net::TcpListener> {
     tokio::net::TcpListener::from_std(socket.into())
 }
 
+impl KernelListener {
+    async fn bind(host: &str, port: u16) -> io::Result<KernelListener> {
+        let sockets = match host {
+            "" | "0.0.0.0" | "::" => vec![bind_everywhere(port).await?],
+            _ => names::bind_name(host, port).await?,
+        };
+        Ok(KernelListener { sockets, turn: AtomicUsize::new(0) })
+    }
+
+    async fn accept_tcp(&self) -> io::Result<(tokio::net::TcpStream, SocketAddr)> {
+        let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.sockets.len();
+        let accepted = std::future::poll_fn(|context| {
+            let (later, sooner) = self.sockets.split_at(first);
+            let ready = sooner.iter().chain(later).find_map(|socket| match socket.poll_accept(context) {
+                Poll::Ready(accepted) => Some(accepted),
+                Poll::Pending => None,
+            });
+            ready.map_or(Poll::Pending, Poll::Ready)
+        });
+        let (stream, peer) = accepted.await?;
+        stream.set_nodelay(true)?;
+        system::limit_unsent_bytes(&stream, UNSENT_BYTES_MAX);
+        Ok((stream, peer))
+    }
+}
+
 impl Listener for KernelListener {
     fn accept(&self) -> BoxFuture<'_, io::Result<(Box<dyn Duplex>, SocketAddr)>> {
         Box::pin(async move {
-            let first = self.turn.fetch_add(1, Ordering::Relaxed) % self.sockets.len();
-            let accepted = std::future::poll_fn(|context| {
-                let (later, sooner) = self.sockets.split_at(first);
-                let ready = sooner.iter().chain(later).find_map(|socket| match socket.poll_accept(context) {
-                    Poll::Ready(accepted) => Some(accepted),
-                    Poll::Pending => None,
-                });
-                ready.map_or(Poll::Pending, Poll::Ready)
-            });
-            let (stream, peer) = accepted.await?;
-            stream.set_nodelay(true)?;
-            system::limit_unsent_bytes(&stream, UNSENT_BYTES_MAX);
+            let (stream, peer) = self.accept_tcp().await?;
             Ok((Box::new(stream) as Box<dyn Duplex>, peer))
         })
     }

@@ -12,6 +12,7 @@
 //!
 //! Test suites in `compat-tests`: `cluster`, `kill`, `http-limits`, `feature-gate`, `upgrade`.
 
+pub mod deferred_records;
 pub mod delivery;
 pub mod env;
 pub mod error;

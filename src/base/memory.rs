@@ -15,7 +15,7 @@ use parking_lot::Mutex;
 
 pub use allowance::StateAllowance;
 pub use fair_pool::{FairPermit, FairPool};
-pub use pool::{Reservation, ResponsePool};
+pub use pool::{RecordMemory, Reservation, ResponsePool};
 pub use shares::{MemorySettings, MemoryShares, acl_bytes, http_bytes, http_record_bytes, schema_bytes, sorting_bytes};
 pub use state_limit::StateLimit;
 

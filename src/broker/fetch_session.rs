@@ -18,7 +18,7 @@ use kafka_protocol::messages::FetchRequest;
 use parking_lot::Mutex;
 use uuid::Uuid;
 
-pub use self::rounds::{FetchPlan, FetchReader};
+pub use self::rounds::{FetchPlan, FetchReader, changed_streamed, stream_records};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_base::sabotage;
@@ -136,12 +136,12 @@ impl FetchSession {
 
     /// Remembers what a response says of `key`. True if an incremental response must contain it. A partition with
     /// records moves to the end of the order.
-    fn update(&mut self, key: &FetchKey, read: &Result<Read, ErrorCode>) -> bool {
+    fn update(&mut self, key: &FetchKey, read: &Result<Read, ErrorCode>, is_deferred: bool) -> bool {
         let Some(&place) = self.places.get(key) else { return true };
         let Some(cached) = self.order.get_mut(&place) else { return true };
         let offsets = read.as_ref().map(|read| (read.offsets.high_watermark, read.offsets.log_start));
         let known = Some(offsets.unwrap_or((-1, -1)));
-        let has_records = read.as_ref().is_ok_and(|read| !read.batches.is_empty());
+        let has_records = is_deferred || read.as_ref().is_ok_and(|read| !read.batches.is_empty());
         let is_special = read.as_ref().map_or(true, Read::is_special);
         // A follower may have dropped the last response, because its role had just changed, or it had just fetched
         // records back from the tier.
@@ -381,19 +381,19 @@ mod tests {
         let sessions = FetchSessions::new(10);
         let plan = sessions.begin(ask(0, 0, vec![(key(0), wanted(0)), (key(1), wanted(0))], vec![])).ok().unwrap();
         let session = plan.session.unwrap();
-        assert!(session.lock().update(&key(0), &read(3, true)));
-        assert!(session.lock().update(&key(1), &read(3, false)));
-        assert!(!session.lock().update(&key(1), &read(3, false)), "nothing changed");
-        assert!(session.lock().update(&key(1), &read(4, false)), "the high watermark moved");
-        assert!(session.lock().update(&key(1), &Err(ErrorCode::OffsetOutOfRange)));
-        assert!(session.lock().update(&key(1), &read(4, false)), "after an error everything is news");
+        assert!(session.lock().update(&key(0), &read(3, true), false));
+        assert!(session.lock().update(&key(1), &read(3, false), false));
+        assert!(!session.lock().update(&key(1), &read(3, false), false), "nothing changed");
+        assert!(session.lock().update(&key(1), &read(4, false), false), "the high watermark moved");
+        assert!(session.lock().update(&key(1), &Err(ErrorCode::OffsetOutOfRange), false));
+        assert!(session.lock().update(&key(1), &read(4, false), false), "after an error everything is news");
         session.lock().put(key(1), PartitionFetch { leader_epoch: 7, ..wanted(0) });
-        assert!(session.lock().update(&key(1), &read(4, false)), "the answer before may have been dropped");
+        assert!(session.lock().update(&key(1), &read(4, false), false), "the answer before may have been dropped");
         let follower = PartitionFetch { high_watermark: 3, ..wanted(0) };
         session.lock().put(key(1), follower);
-        assert!(session.lock().update(&key(1), &read(4, false)), "a follower says that it has not heard");
+        assert!(session.lock().update(&key(1), &read(4, false), false), "a follower says that it has not heard");
         session.lock().put(key(1), PartitionFetch { high_watermark: 4, ..follower });
-        assert!(!session.lock().update(&key(1), &read(4, false)), "now it has");
+        assert!(!session.lock().update(&key(1), &read(4, false), false), "now it has");
         let next = sessions.begin(ask(77, 1, vec![], vec![])).ok().unwrap();
         let order: Vec<i32> = next.wanted.iter().map(|(key, _)| key.partition).collect();
         assert_eq!(order, vec![1, 0]);
@@ -405,7 +405,7 @@ mod tests {
         let mut session = FetchSession::default();
         for (log_start, is_told) in [(0, true), (0, true), (7, true), (5, false), (-1, false)] {
             session.put(key(0), PartitionFetch { log_start, ..wanted(9) });
-            assert_eq!(session.update(&key(0), &Ok(Read::empty(offsets))), is_told);
+            assert_eq!(session.update(&key(0), &Ok(Read::empty(offsets)), false), is_told);
         }
     }
 

@@ -358,6 +358,10 @@ settings! {
         "ottla.disk.stall.timeout.ms" ottla_disk_stall_timeout_ms: i64 = "8000", AtLeast(0), ClusterWide, Yes,
             "How long a read or write may take before its data directory is considered stalled. Replicas in a stalled \
              directory give up leadership and leave the ISR. 0 disables the check.";
+        "ottla.read.verification.ms" ottla_read_verification_ms: i64 = "60000", Between(0, 60000), ClusterWide, Yes,
+            "How long batches that passed their checksums may be sent again without a second check, while they stay in \
+             the page cache. With 0, every fetch verifies and copies the bytes that it sends, which takes more CPU \
+             time.";
         "ottla.scrub.bytes.per.second" ottla_scrub_bytes_per_second: i64 = "4194304", AtLeast(0), ClusterWide, Yes,
             "The rate, in bytes per second, at which the broker scans each data directory for corruption (scrubbing). \
              The scan slows to a quarter of this rate while the disk is serving client requests. 0 disables scrubbing.";
@@ -1493,17 +1497,15 @@ settings! {
             "The maximum number of authorization denials logged per second. The next log line reports how many denials \
              were omitted.";
         "ottla.direct.io" ottla_direct_io: bool = "true", Any, ReadOnly, Yes,
-            "Whether batches are read and written with direct I/O, bypassing the page cache. Disabling direct I/O \
-             increases CPU and system memory usage.";
+            "Whether new batches are written with direct I/O, bypassing the page cache. Disabling direct I/O increases \
+             CPU usage.";
         "ottla.disk.reserve.bytes" ottla_disk_reserve_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
             "The free space to reserve on each data directory's volume. When free space drops below this value, \
              produce requests are rejected with a retriable error. 0 disables the reserve. -1 means 1 GiB or 5% of the \
              volume, whichever is less.";
-        "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly, Yes,
-            "The percentage of the machine's unused memory that the caches can borrow to serve lagging consumers. The \
-             read cache and the tail cache (recently appended batches) can each grow by this amount beyond their \
-             configured size. Both caches shrink when the memory is needed elsewhere. They never grow beyond the \
-             container's memory limit.";
+        "ottla.idle.memory.percent" ottla_idle_memory_percent: i32 = "25", Between(0, 90), ReadOnly,
+            Ignored("Ottla leaves idle memory to the kernel's page cache"),
+            "The percentage of the machine's unused memory that the broker's caches can borrow.";
         "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
             "Whether the broker preallocates file space by writing up to 1 MiB of zeros past the end of the data, so \
              that small writes do not have to extend the file. Preallocation lowers median latency but raises 99th \
@@ -1524,9 +1526,9 @@ settings! {
             "Whether the broker accepts old API versions that Kafka 4.0 removed. Some old clients, such as sarama 1.38 \
              with its default configuration, need these versions. The removed Produce and Fetch versions remain \
              unsupported.";
-        "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
-            "The base size of the cache that lagging consumers share for batches read from disk. The cache can grow \
-             larger while the machine has unused memory; see ottla.idle.memory.percent.";
+        "ottla.read.cache.bytes" ottla_read_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly,
+            Ignored("Ottla reads through the kernel's page cache"),
+            "The size of the cache for batches read from disk.";
         "ottla.reclaim.delay.max.ms" ottla_reclaim_delay_max_ms: i64 = "86400000", AtLeast(0), ClusterWide, Yes,
             "The maximum time that deleted or compacted records remain in the broker's data files. Most are removed \
              within minutes. To remove records, the broker must rewrite their file, so a lower value causes more disk \
@@ -1548,7 +1550,7 @@ settings! {
              acknowledged records can be lost if a machine crashes.";
         "ottla.tail.cache.bytes" ottla_tail_cache_bytes: i64 = "67108864", AtLeast(0), ReadOnly, Yes,
             "The size of the cache for recently appended batches, which serves consumers near the end of the log. The \
-             cache uses less memory while consumers keep up, and can borrow unused memory when they fall behind.";
+             cache uses less memory while consumers keep up.";
         "ottla.confirmed.directory.id" ottla_confirmed_directory_id: Option<String> = null,
             Custom { check: rules::confirmed_directory, allowed: "any, none, or a directory ID" }, ReadOnly, Yes,
             "Allows a controller in a static quorum to rejoin with an empty metadata directory, such as after a disk \

@@ -21,7 +21,8 @@ pub(super) fn collect(services: &Services, network: &Stats) {
         ("follower_responses", shares.follower_response_bytes, Some(memory.followers.used())),
         ("replica_fetchers", shares.replica_fetcher_bytes, None),
         ("tail_cache", shares.tail_cache_bytes * storage.directories, Some(storage.tail_cache_bytes)),
-        ("read_cache", shares.read_cache_bytes * storage.directories, Some(storage.read_cache_bytes)),
+        // Dashboards may still name it.
+        ("read_cache", 0, Some(0)),
         ("sorting", sorting_bytes(&shares) * storage.directories, Some(held_bytes as usize)),
         ("compaction", shares.compaction_bytes, None),
         ("producers", memory.producers.limit(), Some(memory.producers.used())),

@@ -16,10 +16,11 @@ use super::proxy_header::read_proxy_header;
 use super::slots::ConnectionSlot;
 use super::state::{BoundListener, ConnectionRate, NetworkPhase, NetworkState};
 use super::stats::ListenerStats;
+use super::stream::SharedStream;
 use super::{bursts, connection, opening};
 use ottla_api::authentication::SaslSession;
-use ottla_api::context::Connection;
-use ottla_base::env::{Duplex, Listener};
+use ottla_api::context::{Connection, allow_deferred_records};
+use ottla_base::env::{ClientListener, ClientStream};
 
 /// Pause after an accept that failed, for example because the process has no file descriptor left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);
@@ -40,7 +41,7 @@ pub(super) struct Acceptor {
 }
 
 impl Acceptor {
-    pub(super) async fn run(self: Arc<Self>, listener: Box<dyn Listener>) {
+    pub(super) async fn run(self: Arc<Self>, listener: ClientListener) {
         let mut phase = self.shared.phase.subscribe();
         if !self.bound.controller {
             connection::reached(&mut phase, NetworkPhase::Serving).await;
@@ -50,7 +51,7 @@ impl Acceptor {
             let accepted = tokio::select! {
                 biased;
                 () = connection::reached(&mut phase, NetworkPhase::Draining) => return,
-                accepted = self.accept(&*listener) => accepted,
+                accepted = self.accept(&listener) => accepted,
             };
             match accepted {
                 Ok((stream, peer)) if self.bound.proxies.contains(peer.ip()) => self.admit_proxied(stream, peer),
@@ -68,7 +69,7 @@ impl Acceptor {
     }
 
     /// The next connection, as soon as the limits allow it.
-    async fn accept(&self, listener: &dyn Listener) -> io::Result<(Box<dyn Duplex>, SocketAddr)> {
+    async fn accept(&self, listener: &ClientListener) -> io::Result<(ClientStream, SocketAddr)> {
         let shared = &self.shared;
         let name = &*self.bound.name;
         let current_limits = || {
@@ -89,7 +90,7 @@ impl Acceptor {
 
     /// Closes a connection above the creation rate of its address after `wait`, so that its client does not connect
     /// again at once.
-    fn close_later(&self, stream: Box<dyn Duplex>, wait: Duration) {
+    fn close_later(&self, stream: ClientStream, wait: Duration) {
         self.stats.refused.add(1);
         let delayed_closes = Arc::clone(&self.shared.delayed_closes);
         if delayed_closes.fetch_add(1, Ordering::Relaxed) >= DELAYED_CLOSES_MAX {
@@ -105,7 +106,7 @@ impl Acceptor {
     }
 
     /// Reads the header in a task of its own. Until then, the connection counts towards `max.connections` only.
-    fn admit_proxied(self: &Arc<Self>, mut stream: Box<dyn Duplex>, proxy: SocketAddr) {
+    fn admit_proxied(self: &Arc<Self>, mut stream: ClientStream, proxy: SocketAddr) {
         let Some(slot) = self.shared.slots.take(&self.bound.name, proxy.ip().to_canonical(), usize::MAX) else {
             return;
         };
@@ -116,7 +117,7 @@ impl Acceptor {
                 biased;
                 () = connection::reached(&mut phase, NetworkPhase::Draining) => return,
                 () = used.must_close() => return,
-                header = acceptor.shared.env.timeout(HEADER_TIMEOUT, read_proxy_header(&mut stream)) => header,
+                header = acceptor.shared.env.timeout(HEADER_TIMEOUT, read_proxy_header(&mut stream.stream)) => header,
             };
             drop(slot);
             match header {
@@ -143,7 +144,7 @@ impl Acceptor {
         self.shared.refusals.note_connection(proxy.ip().to_canonical(), "WRONG_PROTOCOL", || reason);
     }
 
-    fn admit(&self, stream: Box<dyn Duplex>, peer: SocketAddr) {
+    fn admit(&self, stream: ClientStream, peer: SocketAddr) {
         let address = peer.ip().to_canonical();
         if let Some(wait) = self.shared.quotas.connected(address) {
             let reason = || format!("Address {address} exceeded its connection_creation_rate quota");
@@ -167,6 +168,7 @@ impl Acceptor {
         let id = self.shared.next_id.fetch_add(1, Ordering::Relaxed);
         let mut connection = Connection::new(id, Arc::clone(&self.bound.name), self.bound.controller, peer);
         connection.sasl = self.bound.protocol.has_sasl().then(SaslSession::default);
+        allow_deferred_records(&mut connection);
         let connection = Arc::new(connection);
         self.stats.accepted.add(1);
         self.stats.open.add(1);
@@ -177,8 +179,13 @@ impl Acceptor {
         // A load balancer's health check may reset the connection during the handshake.
         let is_health_check = self.bound.proxies.contains(address);
         let serving = async move {
+            let ClientStream { stream, socket } = stream;
+            let is_encrypted = security.as_ref().is_some_and(|security| security.tls.is_some());
             match opening::open(&shared, stream, &connection, security.as_deref()).await {
-                Ok(Some(stream)) => connection::serve(shared, stream, connection, of_connection, used).await,
+                Ok(Some(stream)) => {
+                    let stream = SharedStream::new(ClientStream { stream, socket }, is_encrypted, peer, of_connection);
+                    connection::serve(shared, stream, connection, used).await;
+                }
                 Err(why) if !is_health_check => opening::report_failure(&shared, &connection, &of_connection, &why),
                 Ok(None) | Err(_) => {}
             }

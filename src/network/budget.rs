@@ -6,13 +6,24 @@
 //! frames wait for budget before each piece. Half-received frames could then hold the whole budget and deadlock, so one
 //! frame at a time may exceed the limit; that frame has to arrive soon.
 //!
-//! Invariants: used = Σ charges; used ≤ limit + small frames + one piece per connection + one overdrawn frame. A charge
-//! is released when it is dropped.
+//! Slow clients can hold all of that for as long as they like. A frame that has to wait is therefore *lent* its memory
+//! once all of it is in the socket: how long it then takes depends on the broker alone. Loans have a limit of their own.
+//!
+//! Invariants: used = Σ charges; used ≤ limit + small frames + one piece or one loan per connection + one overdrawn
+//! frame. A charge is released when it is dropped.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::time::Duration;
 
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore};
+
+use ottla_wire::frame::SMALL_FRAME_BYTES;
+
+/// How long a client may hold memory for which other requests wait, without sending or receiving.
+pub(super) const HOLDING_TIMEOUT: Duration = Duration::from_secs(30);
+/// The loans that are being handled may total one part in this many of the limit.
+const LENT_SHARE: usize = 4;
 
 /// The memory for requests of all connections (`queued.max.request.bytes`). Cheap to clone: clones are one budget.
 #[derive(Clone, Debug)]
@@ -25,6 +36,19 @@ struct BudgetState {
     /// One permit: the right to exceed the limit.
     overdraft: Arc<Semaphore>,
     freed: Notify,
+    /// Frames that wait for `freed`.
+    waiting: AtomicUsize,
+    lent: AtomicUsize,
+    repaid: Notify,
+}
+
+/// Counts a frame as waiting until it is dropped.
+struct WaitingFrame<'a>(&'a AtomicUsize);
+
+/// Counts a loan against their limit while its request is being handled.
+pub(super) struct HandledLoan {
+    budget: Budget,
+    bytes: usize,
 }
 
 /// The bytes that one request is charged with.
@@ -32,13 +56,33 @@ pub struct Charge {
     budget: Budget,
     bytes: usize,
     overdraft: Option<OwnedSemaphorePermit>,
+    /// A connection has one token, so that it has at most one loan.
+    pub(super) loan: Option<Arc<()>>,
 }
 
 impl Budget {
     /// A budget of `limit` bytes.
     pub fn new(limit: usize) -> Budget {
-        let overdraft = Arc::new(Semaphore::new(1));
-        Budget(Arc::new(BudgetState { limit, used: AtomicUsize::new(0), overdraft, freed: Notify::new() }))
+        Budget(Arc::new(BudgetState {
+            limit,
+            used: AtomicUsize::new(0),
+            overdraft: Arc::new(Semaphore::new(1)),
+            freed: Notify::new(),
+            waiting: AtomicUsize::new(0),
+            lent: AtomicUsize::new(0),
+            repaid: Notify::new(),
+        }))
+    }
+
+    /// Waits until the loans are below their limit.
+    pub(super) async fn may_lend(&self) {
+        loop {
+            let repaid = self.0.repaid.notified();
+            if self.0.lent.load(Ordering::Acquire) <= self.0.limit / LENT_SHARE {
+                return;
+            }
+            repaid.await;
+        }
     }
 
     /// Bytes charged now.
@@ -53,7 +97,7 @@ impl Budget {
 
     /// A charge of zero bytes.
     pub fn charge(&self) -> Charge {
-        Charge { budget: self.clone(), bytes: 0, overdraft: None }
+        Charge { budget: self.clone(), bytes: 0, overdraft: None, loan: None }
     }
 }
 
@@ -85,7 +129,11 @@ impl Charge {
             }
             match Arc::clone(&inner.overdraft).try_acquire_owned() {
                 Ok(permit) => self.overdraft = Some(permit),
-                Err(_) => freed.await,
+                Err(_) => {
+                    inner.waiting.fetch_add(1, Ordering::Relaxed);
+                    let _waiting = WaitingFrame(&inner.waiting);
+                    freed.await;
+                }
             }
         }
     }
@@ -97,15 +145,45 @@ impl Charge {
         let was_overdrawn = self.overdraft.take().is_some();
         let before = inner.used.fetch_sub(less, Ordering::AcqRel);
         self.bytes -= less;
+        self.loan.take_if(|_| self.bytes <= SMALL_FRAME_BYTES);
         // No frame waits while budget is free, so most charges end without a wake-up.
         if was_overdrawn || before >= inner.limit {
             inner.freed.notify_waiters();
         }
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// True if it is large, and frames wait for its budget.
+    pub(super) fn delays_others(&self) -> bool {
+        self.bytes > SMALL_FRAME_BYTES && self.budget.0.waiting.load(Ordering::Relaxed) > 0
+    }
+
+    /// Call it when its frame is complete, and keep the result until the request has been dispatched.
+    pub(super) fn handle_loan(&self) -> Option<HandledLoan> {
+        self.loan.as_ref()?;
+        self.budget.0.lent.fetch_add(self.bytes, Ordering::AcqRel);
+        Some(HandledLoan { budget: self.budget.clone(), bytes: self.bytes })
+    }
+
     /// True if it holds the one permit to exceed the limit.
     pub fn is_overdrawn(&self) -> bool {
         self.overdraft.is_some()
+    }
+}
+
+impl Drop for WaitingFrame<'_> {
+    fn drop(&mut self) {
+        self.0.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
+impl Drop for HandledLoan {
+    fn drop(&mut self) {
+        self.budget.0.lent.fetch_sub(self.bytes, Ordering::AcqRel);
+        self.budget.0.repaid.notify_waiters();
     }
 }
 

@@ -1,50 +1,48 @@
 //! One connection: frames in, responses out in the order of their requests.
 //!
 //! One task runs two loops. The reader takes a frame, charges the budget, awaits the ordered part of its request and
-//! queues the reply. The writer awaits the reply at the head of the queue, adds those behind it that are ready, and
-//! writes them in one vectored write. Only the head is waited for, so a connection holds at most one large response.
+//! queues the reply. The writer sends the responses ([`super::response_writer`]).
 //!
 //! Invariants: responses are sent in the order of requests. Backpressure: if a client does not read its responses, its
 //! requests are not read either ([`ReplyQueue::wait_for_capacity`]). When the client closes its side or sends something
-//! malformed, its earlier requests are still answered. A client that does not read is disconnected when fetches wait
-//! for the pool that its own fetches use. A panic ends this connection and no other.
+//! malformed, its earlier requests are still answered. A panic ends this connection and no other.
 
-use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
-use bytes::{Buf, Bytes};
+use bytes::Bytes;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use super::budget::Charge;
+use super::budget::{Budget, Charge, HOLDING_TIMEOUT};
 use super::limits::NetworkLimits;
 use super::opening::LOGIN_TIMEOUT;
 use super::rare_event::rare;
 use super::replies::{PendingReply, PendingResponse, ReplyQueue};
+use super::response_writer::ResponseWriter;
 use super::slots::LastUse;
 use super::state::{NetworkPhase, NetworkState};
 use super::stats::ListenerStats;
 use super::stream::SharedStream;
 use ottla_api::context::{Connection, take_retained_bytes};
 use ottla_api::dispatch::DispatchOutcome;
-use ottla_base::env::{Duplex, ReusedTimer, deferring};
-use ottla_wire::frame::{FrameBuffer, SMALL_FRAME_BYTES, WINDOW_BYTES_MAX};
-use ottla_wire::reply::Outgoing;
+use ottla_base::env::{ReusedTimer, deferring};
+use ottla_wire::frame::{FrameBuffer, FrameRefused, SMALL_FRAME_BYTES, WINDOW_BYTES_MAX};
 
-/// Responses are written as soon as they total this many bytes, or this many buffers.
-const WRITE_BYTES: usize = 256 * 1024;
-const WRITE_PARTS: usize = 64;
 /// The timeout for receiving the one frame that may exceed the budget.
 const OVERDRAWN_FRAME_TIMEOUT: Duration = Duration::from_secs(30);
+/// The timeout for receiving a frame on loan. Under TLS, its last bytes may still be on their way.
+const LENT_FRAME_TIMEOUT: Duration = Duration::from_secs(5);
+/// The largest loan for a Produce request, which returns it at once. Linux lets a socket buffer this much by default.
+const PRODUCE_LOAN_BYTES_MAX: usize = 3 << 20;
+/// The longest pause between two looks at the socket of a frame that waits for memory.
+const ARRIVAL_PAUSE_MAX: Duration = Duration::from_millis(100);
 /// How long the runtime may take to report bytes that are in the socket already.
 const UNREAD_BYTES_TIMEOUT: Duration = Duration::from_millis(100);
-/// While fetches wait for memory, a client has to take `WRITE_BYTES` of its responses within this time.
-const STALL_TIMEOUT: Duration = Duration::from_secs(5);
-/// The API key of Fetch.
+/// The API keys of Produce and Fetch.
+const PRODUCE: i16 = 0;
 const FETCH: i16 = 1;
 
 /// Why the reader of a connection has stopped.
@@ -60,34 +58,28 @@ enum ReadEnd {
 /// Serves a connection until it ends.
 pub(super) async fn serve(
     shared: Arc<NetworkState>,
-    stream: Box<dyn Duplex>,
+    stream: SharedStream,
     connection: Arc<Connection>,
-    stats: Arc<ListenerStats>,
     used: Arc<LastUse>,
 ) {
-    let stream = SharedStream::new(stream);
+    let stream = Arc::new(stream);
+    let stats = &stream.stats;
     let backlog = ReplyQueue::default();
     let reader = RequestReader {
         shared: &shared,
         connection: &connection,
-        stats: &stats,
+        stats,
         backlog: &backlog,
         used: &used,
         accepted: shared.env.now(),
         is_open: false,
         stream: &stream,
         buffer: FrameBuffer::new(),
+        loan_token: Arc::default(),
         timer: ReusedTimer::default(),
     };
     let timer = ReusedTimer::default();
-    let writer = ResponseWriter {
-        shared: &shared,
-        connection: &connection,
-        stats: &stats,
-        backlog: &backlog,
-        stream: &stream,
-        timer,
-    };
+    let writer = ResponseWriter { shared: &shared, connection: &connection, backlog: &backlog, stream: &stream, timer };
     let mut phase = shared.phase.subscribe();
     let mut writing = pin!(writer.run());
     let serving = pin!(async {
@@ -125,6 +117,8 @@ struct RequestReader<'a> {
     is_open: bool,
     stream: &'a SharedStream,
     buffer: FrameBuffer,
+    /// See [`Charge::loan`].
+    loan_token: Arc<()>,
     timer: ReusedTimer,
 }
 
@@ -155,6 +149,7 @@ impl RequestReader<'_> {
             }
             self.stats.requests.add(1);
             self.used.touch((self.shared.env.now() - self.shared.began).as_millis() as u64);
+            let _loan = charge.handle_loan();
             let answer = match (self.shared.dispatch)(Arc::clone(self.connection), frame).await {
                 DispatchOutcome::Now(response) => PendingResponse::Now(response),
                 DispatchOutcome::Later(response) => PendingResponse::Later(response),
@@ -189,7 +184,7 @@ impl RequestReader<'_> {
     /// Reads until a frame is complete.
     async fn next_frame(&mut self) -> Result<(Bytes, Charge), ReadEnd> {
         let NetworkLimits { frame_bytes_max, login_bytes_max, idle_max, .. } = **self.shared.limits.load();
-        let mut charge = None;
+        let mut charge: Option<Charge> = None;
         // Windows are not charged, so they stay small if those of all connections would exceed the budget.
         if self.stats.open.value() as usize * WINDOW_BYTES_MAX > self.shared.budget.limit() {
             self.buffer.shrink();
@@ -207,14 +202,7 @@ impl RequestReader<'_> {
                 }
                 Ok(None) => {}
                 Err(refused) => {
-                    let Connection { id, peer, .. } = &**self.connection;
-                    let why = ottla_config::unexpected_proxy_header(&refused.size.to_be_bytes());
-                    let why = why.unwrap_or_else(|| refused.to_string());
-                    if let Some(left_out) = self.shared.rejection_lines.admit(self.shared.env.now()) {
-                        tracing::info!(connection = id, %peer, left_out, "connection closed: {why}");
-                    }
-                    let (refusals, api_key) = (&self.shared.refusals, self.buffer.api_key());
-                    self.connection.note_refused_frame(refusals, refused.size, frame_bytes_max, api_key);
+                    self.report_refusal(refused, frame_bytes_max);
                     return Err(ReadEnd::Done);
                 }
             }
@@ -223,16 +211,15 @@ impl RequestReader<'_> {
             let growth = if is_unknown { SMALL_FRAME_BYTES } else { self.buffer.growth() };
             if self.buffer.is_big()
                 && let Some(api_key) = self.buffer.api_key()
+                && let Some(timeout) = self.charge_piece(api_key, growth, &mut charge).await
             {
-                let is_awaited = api_key == FETCH || self.connection.controller;
-                let budget = if is_awaited { &self.shared.fetch_budget } else { &self.shared.budget };
-                let charge = charge.get_or_insert_with(|| budget.charge());
-                charge.grow_to(self.buffer.len() + growth).await;
-                if charge.is_overdrawn() {
-                    let _ = deadline.get_or_insert_with(|| self.shared.env.now() + OVERDRAWN_FRAME_TIMEOUT);
-                }
+                deadline.get_or_insert_with(|| self.shared.env.now() + timeout);
             }
-            match self.read(growth, idle_max, deadline).await.ok_or(ReadEnd::Idle)? {
+            let read = match &charge {
+                Some(charge) if deadline.is_none() => self.read_holding(growth, idle_max, charge).await,
+                _ => self.read(growth, idle_max, deadline).await,
+            };
+            match read.ok_or(ReadEnd::Idle)? {
                 Ok(0) => return Err(ReadEnd::Done),
                 Ok(count) => {
                     self.buffer.arrived(count, growth);
@@ -240,6 +227,67 @@ impl RequestReader<'_> {
                 }
                 Err(_) => return Err(ReadEnd::Broken),
             }
+        }
+    }
+
+    fn report_refusal(&self, refused: FrameRefused, frame_bytes_max: usize) {
+        let Connection { id, peer, .. } = &**self.connection;
+        let why = ottla_config::unexpected_proxy_header(&refused.size.to_be_bytes());
+        let why = why.unwrap_or_else(|| refused.to_string());
+        if let Some(left_out) = self.shared.rejection_lines.admit(self.shared.env.now()) {
+            tracing::info!(connection = id, %peer, left_out, "connection closed: {why}");
+        }
+        self.connection.note_refused_frame(&self.shared.refusals, refused.size, frame_bytes_max, self.buffer.api_key());
+    }
+
+    /// Waits for the memory to read `growth` more bytes of a large frame. Returns the time in which the frame has to
+    /// arrive, if it exceeds the budget.
+    async fn charge_piece(&self, api_key: i16, growth: usize, charge: &mut Option<Charge>) -> Option<Duration> {
+        let is_awaited = api_key == FETCH || self.connection.controller;
+        let budget = if is_awaited { &self.shared.fetch_budget } else { &self.shared.budget };
+        let charge = charge.get_or_insert_with(|| budget.charge());
+        if charge.loan.is_none() {
+            tokio::select! {
+                biased;
+                () = charge.grow_to(self.buffer.len() + growth) => {
+                    return charge.is_overdrawn().then_some(OVERDRAWN_FRAME_TIMEOUT);
+                }
+                () = self.qualifies_for_loan(api_key, budget) => charge.loan = Some(self.loan_token.clone()),
+            }
+        }
+        charge.raise_to(self.buffer.len() + growth);
+        Some(LENT_FRAME_TIMEOUT)
+    }
+
+    /// Waits until the rest of the frame is in the socket, and may be lent its memory.
+    async fn qualifies_for_loan(&self, api_key: i16, budget: &Budget) {
+        // Other requests keep their memory for as long as the client lets them wait.
+        let bytes_max = if api_key == PRODUCE { PRODUCE_LOAN_BYTES_MAX } else { WINDOW_BYTES_MAX };
+        if self.buffer.missing() > bytes_max {
+            return std::future::pending().await;
+        }
+        let mut pause = Duration::from_millis(1);
+        while Arc::strong_count(&self.loan_token) > 1 || !self.stream.has_received(self.buffer.missing()) {
+            self.shared.env.sleep(pause).await;
+            pause = (2 * pause).min(ARRIVAL_PAUSE_MAX);
+        }
+        budget.may_lend().await;
+    }
+
+    /// As [`RequestReader::read`], for a frame with a charge. A client that stalls while others wait counts as idle.
+    async fn read_holding(
+        &mut self,
+        growth: usize,
+        mut idle_left: Option<Duration>,
+        charge: &Charge,
+    ) -> Option<io::Result<usize>> {
+        loop {
+            let timeout = idle_left.map_or(HOLDING_TIMEOUT, |left| left.min(HOLDING_TIMEOUT));
+            let read = self.read(growth, Some(timeout), None).await;
+            if read.is_some() || idle_left == Some(timeout) || charge.delays_others() {
+                return read;
+            }
+            idle_left = idle_left.map(|left| left - timeout);
         }
     }
 
@@ -269,120 +317,4 @@ impl RequestReader<'_> {
             }
         }
     }
-}
-
-struct ResponseWriter<'a> {
-    shared: &'a NetworkState,
-    connection: &'a Connection,
-    stats: &'a ListenerStats,
-    backlog: &'a ReplyQueue,
-    stream: &'a SharedStream,
-    timer: ReusedTimer,
-}
-
-impl ResponseWriter<'_> {
-    /// Writes replies until the queue has ended, the socket is broken or a reply closes the connection.
-    async fn run(mut self) {
-        let mut head = None;
-        let mut outgoing = Outgoing::default();
-        let mut charges = Vec::new();
-        let mut closing = false;
-        while !closing {
-            let Some(PendingReply { answer, charge }) = (match head.take() {
-                Some(pending) => Some(pending),
-                None => self.backlog.next().await,
-            }) else {
-                break;
-            };
-            let mut finished_bytes = answer.finished_bytes();
-            let response = match answer {
-                PendingResponse::Now(response) => Some(response),
-                PendingResponse::Later(response) => response.await,
-            };
-            let Some(response) = response else { break };
-            outgoing.push(response);
-            charges.push(charge);
-            while outgoing.remaining() < WRITE_BYTES && outgoing.parts() < WRITE_PARTS {
-                let Some(PendingReply { answer, charge }) = self.backlog.take() else { break };
-                let bytes = answer.finished_bytes();
-                match answer.ready() {
-                    Ok(Some(response)) => outgoing.push(response),
-                    Ok(None) => {
-                        closing = true;
-                        break;
-                    }
-                    Err(answer) => {
-                        head = Some(PendingReply { answer, charge });
-                        break;
-                    }
-                }
-                finished_bytes += bytes;
-                charges.push(charge);
-            }
-            if self.write(&mut outgoing).await.is_err() {
-                return;
-            }
-            self.stats.responses.add(charges.len() as u64);
-            self.backlog.note_written(charges.len(), finished_bytes);
-            charges.clear();
-        }
-        // A graceful shutdown of the socket; its failure does not matter.
-        let idle_max = self.shared.limits.load().idle_max;
-        let _ = self.timer.timeout(idle_max, self.stream.shutdown()).await;
-    }
-
-    async fn write(&mut self, outgoing: &mut Outgoing) -> io::Result<()> {
-        let idle_max = self.shared.limits.load().idle_max;
-        let timed_out = || {
-            self.stats.idle_closed.add(1);
-            io::Error::from(io::ErrorKind::TimedOut)
-        };
-        let env = &self.shared.env;
-        // When the client last took anything, and when it last had taken `WRITE_BYTES`, with the bytes left then.
-        let mut written_at = env.now();
-        let mut kept_up = (written_at, outgoing.remaining());
-        while outgoing.has_remaining() {
-            if outgoing.remaining() >= WRITE_BYTES {
-                share_the_runtime().await;
-            }
-            let idle_left = idle_max.map(|idle_max| idle_max.saturating_sub(env.now() - written_at));
-            let timeout = idle_left.map_or(STALL_TIMEOUT, |left| left.min(STALL_TIMEOUT));
-            match self.timer.timeout(Some(timeout), self.stream.write(outgoing)).await.transpose()? {
-                Some(0) => return Err(io::ErrorKind::WriteZero.into()),
-                Some(count) => {
-                    outgoing.advance(count);
-                    self.stats.bytes_out.add(count as u64);
-                    written_at = env.now();
-                }
-                None if idle_left == Some(timeout) => return Err(timed_out()),
-                None => {}
-            }
-            if kept_up.1 - outgoing.remaining() >= WRITE_BYTES || !outgoing.has_remaining() {
-                kept_up = (written_at, outgoing.remaining());
-            } else if env.now() - kept_up.0 >= STALL_TIMEOUT
-                && self.connection.response_pool.get().is_some_and(|pool| pool.waiting() > 0)
-            {
-                let Connection { id, peer, .. } = self.connection;
-                let why = "the client is not reading its responses while other fetches wait for memory";
-                tracing::info!(connection = id, %peer, "connection closed: {why}");
-                return Err(io::ErrorKind::TimedOut.into());
-            }
-        }
-        // TLS buffers the last records while the socket is full.
-        self.timer.timeout(idle_max, self.stream.flush()).await.ok_or_else(timed_out)?
-    }
-}
-
-/// Yields once; await it before a long copy. When a task wakes itself, the runtime runs other tasks first and wakes a
-/// second worker. Without that worker, no socket would be polled while this one is busy.
-async fn share_the_runtime() {
-    let mut has_yielded = false;
-    let once = poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    });
-    once.await;
 }

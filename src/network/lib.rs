@@ -9,7 +9,8 @@
 //! only once the broker exists.
 //!
 //! Main modules:
-//! * `connection` reads frames and writes responses in request order.
+//! * `connection` reads frames, `response_writer` writes responses in request order, and `streamed_response` sends
+//!   the records that a response does not hold.
 //! * `acceptor` accepts connections, and `proxy_header` reads the PROXY protocol.
 //! * `opening` performs the TLS handshake, within the limit of `handshake_turns`.
 //! * `limits`, `slots` and `budget` limit the number of connections and the memory of in-flight requests.
@@ -30,10 +31,12 @@ mod opening;
 mod proxy_header;
 mod rare_event;
 mod replies;
+mod response_writer;
 mod slots;
 mod state;
 mod stats;
 mod stream;
+mod streamed_response;
 #[cfg(test)]
 mod tests;
 
@@ -52,7 +55,7 @@ use budget::Budget;
 use handshake_turns::HandshakeTurns;
 use ottla_api::context::Services;
 use ottla_api::dispatch;
-use ottla_base::env::{Env, Listener, spawn_vital};
+use ottla_base::env::{ClientListener, Env, spawn_vital};
 use ottla_broker::audit_limit::AuditLimit;
 use ottla_broker::facts::refusals::Refusals;
 use ottla_broker::quotas::Quotas;
@@ -73,7 +76,7 @@ pub fn dispatch_to(services: Arc<Services>) -> Dispatch {
 /// Listeners that are bound and do not accept yet.
 pub struct Listeners {
     env: Env,
-    bound: Vec<(BoundListener, Box<dyn Listener>)>,
+    bound: Vec<(BoundListener, ClientListener)>,
     refusals: Arc<Refusals>,
 }
 
@@ -82,7 +85,7 @@ impl Listeners {
     pub async fn bind(env: &Env, settings: &[ListenerSetting]) -> io::Result<Listeners> {
         let mut bound = Vec::with_capacity(settings.len());
         for setting in settings {
-            let listener = env.net().bind(&setting.host, setting.port).await.map_err(|error| {
+            let listener = ClientListener::bind(env, &setting.host, setting.port).await.map_err(|error| {
                 let ListenerSetting { name, host, port, .. } = setting;
                 io::Error::new(error.kind(), format!("listener {name} cannot bind {host}:{port}: {error}"))
             })?;

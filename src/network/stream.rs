@@ -7,23 +7,35 @@
 //! not yet left the socket.
 
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, IoSlice};
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 
-use bytes::{Buf, BufMut};
+use bytes::BufMut;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
-use ottla_base::env::Duplex;
-use ottla_wire::reply::Outgoing;
+use super::stats::ListenerStats;
+use ottla_base::env::{ClientSocket, ClientStream, Duplex};
 
 /// No mark is set for fewer missing bytes: they mostly arrive in one piece, which is not worth two system calls.
 const MARK_BYTES_MIN: usize = 8 * 1024;
 /// The highest mark, so that a large frame is read and decrypted while its rest is still arriving.
 const MARK_BYTES_MAX: usize = 128 * 1024;
+/// The most plaintext that TLS holds after it has decrypted a record.
+const TLS_RECORD_BYTES: usize = 16 * 1024;
 
-/// Only one task uses it; the lock lets that task change threads.
-pub(super) struct SharedStream(Mutex<MarkedStream>);
+/// The task of the connection uses it, and so do the threads that send files. The lock is never held during disk I/O.
+pub(super) struct SharedStream {
+    marked: Mutex<MarkedStream>,
+    socket: Option<ClientSocket>,
+    is_encrypted: bool,
+    written: AtomicU64,
+    pub peer: SocketAddr,
+    pub stats: Arc<ListenerStats>,
+}
 
 struct MarkedStream {
     stream: Box<dyn Duplex>,
@@ -31,14 +43,38 @@ struct MarkedStream {
 }
 
 impl SharedStream {
-    pub(super) fn new(stream: Box<dyn Duplex>) -> SharedStream {
-        SharedStream(Mutex::new(MarkedStream { stream, low_water_mark: 1 }))
+    pub(super) fn new(
+        ClientStream { stream, socket }: ClientStream,
+        is_encrypted: bool,
+        peer: SocketAddr,
+        stats: Arc<ListenerStats>,
+    ) -> SharedStream {
+        let marked = Mutex::new(MarkedStream { stream, low_water_mark: 1 });
+        SharedStream { marked, socket, is_encrypted, written: AtomicU64::new(0), peer, stats }
+    }
+
+    /// The socket, if responses may be written to it directly. The writer must call [`SharedStream::note_written`].
+    pub(super) fn plaintext_socket(&self) -> Option<&ClientSocket> {
+        self.socket.as_ref().filter(|_| !self.is_encrypted)
+    }
+
+    /// True if the `missing` bytes of a frame seem to be in the socket. If not, lets its buffer grow to hold them.
+    pub(super) fn has_received(&self, missing: usize) -> bool {
+        let Some(socket) = &self.socket else { return false };
+        let decrypted = if self.is_encrypted { TLS_RECORD_BYTES } else { 0 };
+        let withheld = self.marked.lock().stream.withheld_bytes();
+        let has_received = socket.unread_bytes() + withheld + decrypted >= missing;
+        if !has_received {
+            // Failure leaves a mark that the next read corrects.
+            let _ = self.wake_for(missing);
+        }
+        has_received
     }
 
     /// Reads the available bytes. If there are none, it may sleep until the `missing` bytes of a frame have arrived.
     pub(super) async fn read(&self, buffer: &mut impl BufMut, missing: usize) -> io::Result<usize> {
         let read = poll_fn(|context| {
-            let read = pin!(self.0.lock().stream.read_buf(buffer)).poll(context);
+            let read = pin!(self.marked.lock().stream.read_buf(buffer)).poll(context);
             if read.is_pending() {
                 self.wake_for(missing.min(MARK_BYTES_MAX))?;
             }
@@ -49,7 +85,7 @@ impl SharedStream {
 
     /// Lets the reader sleep until `awaited` bytes have arrived. Fails only if the mark stays too high.
     fn wake_for(&self, awaited: usize) -> io::Result<()> {
-        let MarkedStream { stream, low_water_mark } = &mut *self.0.lock();
+        let MarkedStream { stream, low_water_mark } = &mut *self.marked.lock();
         let mark = match awaited.saturating_sub(stream.withheld_bytes()) {
             ..MARK_BYTES_MIN => 1,
             unsent => unsent,
@@ -66,27 +102,50 @@ impl SharedStream {
 
     /// True if bytes may have arrived without waking the reader.
     pub(super) fn may_have_unread_bytes(&self) -> bool {
-        self.0.lock().low_water_mark > 1
+        self.marked.lock().low_water_mark > 1
     }
 
-    /// Writes as much as the stream takes at once.
-    pub(super) async fn write(&self, outgoing: &Outgoing) -> io::Result<usize> {
-        let slices = (outgoing.parts() > 1 && self.0.lock().stream.is_write_vectored()).then(|| outgoing.next_slices());
-        let write = poll_fn(|context| {
-            let stream = &mut self.0.lock().stream;
-            match &slices {
-                Some(slices) => Pin::new(stream).poll_write_vectored(context, slices),
-                None => Pin::new(stream).poll_write(context, outgoing.chunk()),
-            }
-        });
-        write.await
+    /// Writes as much as the stream takes at once, which is at least one byte.
+    pub(super) async fn write(&self, bytes: &[u8]) -> io::Result<usize> {
+        self.counted(poll_fn(|context| Pin::new(&mut self.marked.lock().stream).poll_write(context, bytes)).await?)
+    }
+
+    pub(super) async fn write_vectored(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
+        let write = poll_fn(|context| Pin::new(&mut self.marked.lock().stream).poll_write_vectored(context, slices));
+        self.counted(write.await?)
+    }
+
+    pub(super) async fn write_all(&self, mut bytes: &[u8]) -> io::Result<()> {
+        while !bytes.is_empty() {
+            bytes = &bytes[self.write(bytes).await?..];
+        }
+        Ok(())
+    }
+
+    fn counted(&self, bytes: usize) -> io::Result<usize> {
+        self.note_written(bytes);
+        if bytes == 0 { Err(io::ErrorKind::WriteZero.into()) } else { Ok(bytes) }
+    }
+
+    pub(super) fn note_written(&self, bytes: usize) {
+        self.written.fetch_add(bytes as u64, Ordering::Relaxed);
+        self.stats.bytes_out.add(bytes as u64);
+    }
+
+    pub(super) fn written_bytes(&self) -> u64 {
+        self.written.load(Ordering::Relaxed)
+    }
+
+    /// Ends the connection at once, although a blocked thread may still hold this.
+    pub(super) fn disconnect(&self) {
+        self.socket.iter().for_each(ClientSocket::disconnect);
     }
 
     pub(super) async fn flush(&self) -> io::Result<()> {
-        poll_fn(|context| Pin::new(&mut self.0.lock().stream).poll_flush(context)).await
+        poll_fn(|context| Pin::new(&mut self.marked.lock().stream).poll_flush(context)).await
     }
 
     pub(super) async fn shutdown(&self) -> io::Result<()> {
-        poll_fn(|context| Pin::new(&mut self.0.lock().stream).poll_shutdown(context)).await
+        poll_fn(|context| Pin::new(&mut self.marked.lock().stream).poll_shutdown(context)).await
     }
 }

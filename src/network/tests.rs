@@ -25,7 +25,7 @@ use super::stats::Counter;
 use super::*;
 use ottla_api::context::Connection;
 use ottla_api::dispatch::DispatchOutcome;
-use ottla_base::env::{BoxFuture, Duplex, Net};
+use ottla_base::env::{BoxFuture, Duplex, Listener, Net};
 use ottla_config::{Config, Sources};
 use ottla_wire::reply::{Body, Response, ResponseTo};
 

@@ -6,23 +6,30 @@
 //! * The offsets of a follower's fetch acknowledge everything before them, once: in the first round. A follower that
 //!   fetches while it syncs acknowledges its durable ends instead.
 //! * A follower does not wait either if it has yet to learn of a high watermark (KIP-1166) or of a log start.
-//! * A round reads no more than the memory that it could reserve, and waits if there is none. A fetch that waits for
-//!   records holds no memory.
-//! * A round that has records stops reading from the disk after 200 ms.
+//! * A *streamed* fetch, whose connection reads records as it sends them, never waits for memory. It returns ranges of
+//!   files where it can, and defers the batches that it cannot hold ([`deferred`]).
+//! * Any other round reads no more than the memory that it could reserve, and waits if there is none. A fetch that
+//!   waits for records holds no memory.
+//! * A round that has records stops reading from the disk after a second.
 //! * A consumer gets no empty batches, unless it asks for the stored ones: see [`gaps`].
 //! * A fetch session does its own waiting, and has a new [`Fetch`] of its partitions with news for each round.
 //!
 //! Invariants: batches are returned as they are stored, without a copy, and nothing is allocated per record. Partitions
 //! in memory are read at once; the first one on disk and all behind it are read on one blocking thread.
 
+mod deferred;
 mod gaps;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
+pub use self::deferred::DeferredBatches;
+use self::gaps::BatchSelection;
 use super::partition::Partition;
 use super::partition::leading::FollowerThrottle;
 use super::partition::reading::{Isolation, Read, ReadRequest};
@@ -32,17 +39,19 @@ use super::waiters::FetchWait;
 use ottla_base::env::{Env, delayable_blocking};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
-use ottla_base::memory::Reservation;
+use ottla_base::memory::{RecordMemory, Reservation};
 use ottla_config::Config;
 use ottla_metadata::ClusterImage;
 use ottla_records::BatchHeader;
 use ottla_records::gaps::STORED_BATCHES;
-use ottla_storage::engine::IoClass;
+use ottla_storage::engine::{IoClass, VerificationRules};
 
 /// The name of the replica selector that looks at racks, without its package.
 const RACK_AWARE: &str = "RackAwareReplicaSelector";
 /// After this time on the disk, a round that has records gives its later partitions only what is in memory.
-const DISK_TIME_MAX: Duration = Duration::from_millis(200);
+const DISK_TIME_MAX: Duration = Duration::from_secs(1);
+/// What a streamed fetch may read of a partition into memory, however little is available. It holds that only briefly.
+const BUFFERED_BYTES_MIN: usize = 1 << 20;
 
 /// What holds for all partitions of a fetch (Kafka's `FetchParams`).
 #[derive(Clone, Debug)]
@@ -93,6 +102,44 @@ pub struct Fetch {
     env: Env,
     params: FetchParams,
     partitions: Vec<FetchTarget>,
+    /// For how long a streamed fetch relies on a verification; `None` if the fetch is not streamed.
+    streamed: Option<Duration>,
+    /// Those of the last round.
+    deferred: Mutex<DeferredReads>,
+}
+
+/// The batches that are missing from some of the [`Reads`], by the index of each.
+pub type DeferredReads = BTreeMap<usize, DeferredBatches>;
+
+/// As [`Fetch::new`]. With `streamed`, which is `ottla.read.verification.ms`, the caller must [`take_deferred`].
+pub fn new_fetch(
+    env: &Env,
+    params: FetchParams,
+    partitions: Vec<FetchTarget>,
+    streamed: Option<Duration>,
+) -> Arc<Fetch> {
+    let params = FetchParams { bytes_min: params.bytes_min.min(params.bytes_max), ..params };
+    Arc::new(Fetch { env: env.clone(), params, partitions, streamed, deferred: Mutex::default() })
+}
+
+/// What the last round of a streamed fetch has deferred.
+pub fn take_deferred(fetch: &Fetch) -> DeferredReads {
+    std::mem::take(&mut fetch.deferred.lock())
+}
+
+/// As [`Fetch::count_sent`], for a streamed fetch.
+pub fn count_streamed(fetch: &Fetch, reads: &Reads, deferred: &DeferredReads) {
+    for (at, ((partition, _), read)) in fetch.partitions.iter().zip(reads).enumerate() {
+        let (Ok(partition), Ok(read)) = (partition, read) else { continue };
+        let deferred = deferred.get(&at);
+        let bytes = deferred.map_or_else(|| read.bytes(), DeferredBatches::bytes) as u64;
+        partition.count_sent(bytes, fetch.params.follower.is_some());
+        match fetch.params.follower {
+            _ if bytes == 0 => {}
+            Some((follower, _)) => partition.count_moved(follower, bytes),
+            None => partition.count_consumed(&read.batches, deferred.map_or(0, |deferred| deferred.records)),
+        }
+    }
 }
 
 /// What was read, in the order of the fetch's partitions.
@@ -118,8 +165,7 @@ pub fn brokers_in_rack(config: &Config, image: &ClusterImage, rack: &str, listen
 impl Fetch {
     /// Prepares a fetch. Partitions are served in this order.
     pub fn new(env: &Env, params: FetchParams, partitions: Vec<FetchTarget>) -> Arc<Fetch> {
-        let bytes_min = params.bytes_min.min(params.bytes_max);
-        Arc::new(Fetch { env: env.clone(), params: FetchParams { bytes_min, ..params }, partitions })
+        new_fetch(env, params, partitions, None)
     }
 
     /// Reads, and as long as there is not enough, waits for news of the partitions and reads again.
@@ -158,16 +204,7 @@ impl Fetch {
 
     /// Counts what is sent to the client, for metrics.
     pub fn count_sent(&self, reads: &Reads) {
-        for ((partition, _), read) in self.partitions.iter().zip(reads) {
-            if let (Ok(partition), Ok(read)) = (partition, read) {
-                partition.count_sent(read.bytes() as u64, self.params.follower.is_some());
-                match self.params.follower {
-                    _ if read.batches.is_empty() => {}
-                    Some((follower, _)) => partition.count_moved(follower, read.bytes() as u64),
-                    None => partition.count_consumed(&read.batches),
-                }
-            }
-        }
+        count_streamed(self, reads, &DeferredReads::new());
     }
 
     /// Takes the offsets for what a follower has just synced, and reads nothing.
@@ -246,16 +283,27 @@ impl Fetch {
         let admitted = self.admit_follower(first);
         let FetchParams { bytes_min, bytes_max, follower, .. } = self.params;
         let pool = self.env.memory().pool(follower.is_some());
-        let read =
-            |bytes_max| self.read_round(FetchRound { admitted: admitted.clone(), bytes_max, ..FetchRound::default() });
+        let read = |bytes_max| self.read_round(self.new_round(admitted.clone(), bytes_max));
         if first && follower.is_none() {
             self.wait_for_tier().await;
         }
-        let (round, memory) = pool.read((bytes_min, bytes_max), || self.readable_bytes(), read).await;
+        let (round, memory) = if self.streamed.is_some() {
+            let (mut round, _) = read(bytes_max).await;
+            let memory = round.memory.take().unwrap_or_else(|| RecordMemory::new(pool));
+            (round, memory.into_reservation())
+        } else {
+            pool.read((bytes_min, bytes_max), || self.readable_bytes(), read).await
+        };
         // Waiting is of no use if the records are there, and only the room for them is not.
-        let is_cut_short = || round.bytes > 0 && self.has_left_records(&round.reads) && self.has_news();
+        let is_cut_short = || round.bytes > 0 && self.has_left_records(&round) && self.has_news();
         let is_enough = round.is_urgent || round.bytes >= bytes_min || is_cut_short();
+        *self.deferred.lock() = round.deferred;
         ((round.reads, memory), is_enough)
+    }
+
+    fn new_round(&self, admitted: Vec<Result<FollowerThrottle, ErrorCode>>, bytes_max: usize) -> FetchRound {
+        let pool = self.env.memory().pool(self.params.follower.is_some());
+        FetchRound { admitted, bytes_max, memory: self.streamed.map(|_| RecordMemory::new(pool)), ..Default::default() }
     }
 
     /// Gives the bucket `remote.fetch.max.wait.ms` for the first partition that needs it, if the fetch would wait less.
@@ -266,15 +314,16 @@ impl Fetch {
         }
     }
 
-    /// True if one of `reads` ends before the records that its partition had for this fetch.
-    fn has_left_records(&self, reads: &Reads) -> bool {
-        let mut reads = self.partitions.iter().zip(reads);
-        reads.any(|((_, wanted), read)| read.as_ref().is_ok_and(|read| self.ends_early(wanted, read)))
+    /// True if one of its reads ends before the records that the partition had for this fetch.
+    fn has_left_records(&self, round: &FetchRound) -> bool {
+        (0..round.reads.len()).any(|at| self.ends_early(round, at))
     }
 
-    fn ends_early(&self, wanted: &PartitionFetch, read: &Read) -> bool {
+    fn ends_early(&self, round: &FetchRound, at: usize) -> bool {
+        let Ok(read) = &round.reads[at] else { return false };
         let last = read.batches.last().and_then(|batch| BatchHeader::parse(batch).ok());
-        last.map_or(wanted.offset, |last| last.last_offset() + 1) < read.offsets.bound(self.params.isolation)
+        let end = round.deferred.get(&at).map(|deferred| deferred.next_offset).or(last.map(|last| last.next_offset()));
+        end.unwrap_or(self.partitions[at].1.offset) < read.offsets.bound(self.params.isolation)
     }
 
     /// Takes a new round through all partitions. Returns it with its bytes.
@@ -288,8 +337,7 @@ impl Fetch {
 
     /// Finishes a round on a blocking thread. If the disk hangs, the round is repeated with what is in memory.
     async fn read_rest(self: &Arc<Self>, mut round: FetchRound) -> FetchRound {
-        let mut again =
-            FetchRound { admitted: round.admitted.clone(), bytes_max: round.bytes_max, ..FetchRound::default() };
+        let mut again = self.new_round(round.admitted.clone(), round.bytes_max);
         let fetch = self.clone();
         let read = move || {
             round.deadline = Some(fetch.env.now() + DISK_TIME_MAX);
@@ -349,27 +397,41 @@ impl Fetch {
             let is_late = round.bytes > 0 && round.deadline.is_some_and(|deadline| self.env.now() >= deadline);
             let is_replication = round.deadline.and(self.params.follower).is_some_and(|it| partition.has_in_isr(it.0));
             let selection = self.selection(wanted);
-            let read = match round.is_full || is_late {
-                true => {
-                    selection.read_now(partition, &ask).or_else(|| read(selection, partition, &ask.without_records()))
-                }
-                false if is_replication => read(selection, partition, &ask),
-                false => IoClass::Consumer.run(|| read(selection, partition, &ask)),
+            let class = if is_replication { IoClass::Immediate } else { IoClass::Consumer };
+            let read = if round.is_full || is_late {
+                selection.read_now(partition, &ask).or_else(|| read(selection, partition, &ask.without_records()))
+            } else {
+                class.run(|| {
+                    let as_ranges = self.read_ranges(round, partition, &ask).map(Ok);
+                    as_ranges.or_else(|| read(selection, partition, &round.within_memory(ask)))
+                })
             };
             let Some(read) = read else { return false };
-            let read = read.map(|read| Read { preferred_replica, ..read });
-            round.is_full |= (1..wanted.bytes_max.max(0) as usize).contains(&ask.bytes_max)
-                && read.as_ref().is_ok_and(|read| self.ends_early(wanted, read));
-            let bytes = read.as_ref().map_or(0, Read::bytes) as u64;
+            let read = read.map(|read| Read { preferred_replica, ..round.hold_or_defer(partition, selection, read) });
             if self.params.follower.is_none() {
                 partition.meters.fetch_requests.fetch_add(1, Ordering::Relaxed);
                 partition.meters.failed_fetch.fetch_add(u64::from(read.is_err()), Ordering::Relaxed);
-            } else if throttle.is_counted() {
-                partition.count_copied(bytes);
             }
-            round.push(read, self.is_behind(partition, wanted));
+            let bytes = round.push(read, self.is_behind(partition, wanted));
+            round.is_full |=
+                (1..wanted.bytes_max.max(0) as usize).contains(&ask.bytes_max) && self.ends_early(round, at);
+            if self.params.follower.is_some() && throttle.is_counted() {
+                partition.count_copied(bytes as u64);
+            }
         }
         true
+    }
+
+    /// Reads the round's next partition as ranges of files, if the fetch is streamed and on a blocking thread.
+    fn read_ranges(&self, round: &mut FetchRound, partition: &Arc<Partition>, ask: &ReadRequest) -> Option<Read> {
+        // A replica would keep whatever it is sent.
+        let rules = VerificationRules {
+            valid_for: round.deadline.and(self.streamed)?,
+            uses_earlier: self.params.isolation != Isolation::LogEnd,
+        };
+        let (read, ranges) = partition.read_ranges(ask, rules)?;
+        round.deferred.insert(round.reads.len(), DeferredBatches::of_ranges(partition, ranges));
+        Some(read)
     }
 
     fn selection(&self, wanted: &PartitionFetch) -> BatchSelection {
@@ -396,33 +458,13 @@ impl Fetch {
     }
 }
 
-/// Which batches of a partition a reader gets.
-#[derive(Clone, Copy)]
-enum BatchSelection {
-    Stored,
-    WithRecords,
-}
-
-impl BatchSelection {
-    fn read_now(self, partition: &Partition, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
-        match self {
-            BatchSelection::Stored => partition.read_now(ask),
-            BatchSelection::WithRecords => gaps::read_now(partition, ask),
-        }
-    }
-
-    fn read_blocking(self, partition: &Partition, ask: &ReadRequest) -> Result<Read, ErrorCode> {
-        match self {
-            BatchSelection::Stored => partition.read_blocking(ask),
-            BatchSelection::WithRecords => gaps::read_blocking(partition, ask),
-        }
-    }
-}
-
 /// How far one round over the partitions has come.
 #[derive(Default)]
 struct FetchRound {
     reads: Reads,
+    deferred: DeferredReads,
+    /// For the batches in `reads`, if the fetch is streamed.
+    memory: Option<RecordMemory>,
     bytes: usize,
     /// The limit of the fetch, or the memory that it got if that is less.
     bytes_max: usize,
@@ -437,10 +479,33 @@ struct FetchRound {
 }
 
 impl FetchRound {
-    fn push(&mut self, read: Result<Read, ErrorCode>, is_urgent: bool) {
-        self.bytes += read.as_ref().map_or(0, Read::bytes);
+    /// Returns the bytes of the read.
+    fn push(&mut self, read: Result<Read, ErrorCode>, is_urgent: bool) -> usize {
+        let deferred = self.deferred.get(&self.reads.len()).map_or(0, DeferredBatches::bytes);
+        let bytes = read.as_ref().map_or(0, Read::bytes) + deferred;
+        self.bytes += bytes;
         self.is_urgent |= is_urgent || read.as_ref().map_or(true, Read::is_special);
         self.reads.push(read);
+        bytes
+    }
+
+    /// Limits what a streamed fetch copies from the disk.
+    fn within_memory(&self, ask: ReadRequest) -> ReadRequest {
+        let limited = self.memory.as_ref().filter(|_| self.deadline.is_some() && ask.bytes_max > BUFFERED_BYTES_MIN);
+        let limit = limited.map_or(usize::MAX, |memory| (memory.available_bytes() / 4).max(BUFFERED_BYTES_MIN));
+        ReadRequest { bytes_max: ask.bytes_max.min(limit), ..ask }
+    }
+
+    /// Takes the batches out of the round's next read if a streamed fetch has no memory for them.
+    fn hold_or_defer(&mut self, partition: &Arc<Partition>, selection: BatchSelection, mut read: Read) -> Read {
+        if let Some(memory) = self.memory.as_mut().filter(|_| !read.batches.is_empty())
+            && !memory.try_add(read.bytes())
+            && let Some(deferred) = DeferredBatches::of_read(partition, selection, &read.batches)
+        {
+            self.deferred.insert(self.reads.len(), deferred);
+            read.batches = Vec::new();
+        }
+        read
     }
 }
 

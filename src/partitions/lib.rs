@@ -67,7 +67,10 @@ pub use directory_reports::DirectoryReports;
 pub use disk_care::{DamagedReplica, DiskCare, DiskCounters, DiskReport};
 pub use disk_health::{DirectoryFault, RepairFailure};
 pub use disk_watch::DiskWatch;
-pub use fetch::{Fetch, FetchParams, FetchTarget, PartitionFetch, Reads, ReservedReads, brokers_in_rack};
+pub use fetch::{
+    DeferredBatches, DeferredReads, Fetch, FetchParams, FetchTarget, PartitionFetch, Reads, ReservedReads,
+    brokers_in_rack, count_streamed, new_fetch, take_deferred,
+};
 pub use fetcher::Fetchers;
 pub use isr_changes::{IsrChanges, shrink_isrs};
 pub use log_dir_contents::{HostedLog, LogDir};

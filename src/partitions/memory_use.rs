@@ -9,6 +9,7 @@ pub struct DirectoryMemory {
     /// Writes that wait for the disk.
     pub queued_bytes: usize,
     pub tail_cache_bytes: usize,
+    /// Always 0: the kernel caches what is read.
     pub read_cache_bytes: usize,
 }
 
@@ -18,7 +19,7 @@ impl LogDirs {
         DirectoryMemory {
             directories: self.open.len(),
             queued_bytes: self.open.iter().map(|directory| directory.engine().queued_bytes()).sum(),
-            read_cache_bytes: self.storage_figures().iter().map(|figures| figures.read_cache_bytes as usize).sum(),
+            read_cache_bytes: 0,
             tail_cache_bytes: self.open.iter().map(|directory| directory.tail_bytes()).sum(),
         }
     }

@@ -150,7 +150,7 @@ struct TierState {
 pub struct Partition {
     id: TopicIdPartition,
     topic: TopicName,
-    env: Env,
+    pub(crate) env: Env,
     replication: Arc<ReplicationContext>,
     settings: ArcSwap<TopicSettings>,
     /// `None` unless the topic is a delay topic.

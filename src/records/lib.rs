@@ -53,6 +53,7 @@ pub mod old_formats;
 pub mod record;
 pub mod restored;
 mod stream;
+mod summary;
 pub mod validate;
 
 pub use batch::{
@@ -65,4 +66,5 @@ pub use constants::{HEADER_BYTES, MAGIC, NO_SEQUENCE, NO_TIMESTAMP, attributes, 
 pub use erasures::{Erasure, Erasures, RemovedRecords, key_hash};
 pub use record::{Header, Record, find_disorder, find_timestamp, max_timestamp_record, records};
 pub use stream::{RecordChoice, visit_bounded, visit_records};
+pub use summary::BatchSummary;
 pub use validate::{Checked, Compression, ProduceRefused, ProduceRules, check_produced, conform};

@@ -52,11 +52,10 @@ fn dir_options(env: &Env, settings: &BrokerSettings) -> DirOptions {
         value_file_bytes_max: VALUE_FILE_BYTES_MAX,
         direct: settings.ottla_direct_io,
         preallocate: settings.ottla_log_preallocate,
-        read_cache_bytes: shares.read_cache_bytes,
+        read_cache_bytes: 0,
     };
     let reserve_bytes = settings.ottla_disk_reserve_bytes;
-    let idle_memory_percent = u8::try_from(settings.ottla_idle_memory_percent).unwrap_or(0);
-    DirOptions { engine, tail_bytes: shares.tail_cache_bytes, idle_memory_percent, reserve_bytes }
+    DirOptions { engine, tail_bytes: shares.tail_cache_bytes, idle_memory_percent: 0, reserve_bytes }
 }
 
 fn paths_of(settings: &BrokerSettings) -> Vec<PathBuf> {

@@ -8,7 +8,6 @@ use ottla_storage::idle_memory::MemoryLimit;
 const LIMIT: &str = "ottla.memory.bytes";
 const REQUESTS: &str = "queued.max.request.bytes";
 const TAIL_CACHE: &str = "ottla.tail.cache.bytes";
-const READ_CACHE: &str = "ottla.read.cache.bytes";
 const COMPACTION: &str = "log.cleaner.dedupe.buffer.size";
 
 /// Divides the lower of `ottla.memory.bytes` and the limit of the machine, which a simulated broker does not have.
@@ -22,7 +21,7 @@ pub(super) fn divide(env: &Env, config: &Config, of_machine: Option<MemoryLimit>
         directories: broker.log_dirs.len(),
         request_bytes: set(REQUESTS, broker.queued_max_request_bytes).filter(|bytes| *bytes > 0),
         tail_cache_bytes: set(TAIL_CACHE, broker.ottla_tail_cache_bytes),
-        read_cache_bytes: set(READ_CACHE, broker.ottla_read_cache_bytes),
+        read_cache_bytes: None,
         compaction_bytes: set(COMPACTION, broker.log_cleaner_dedupe_buffer_size),
     };
     let limit_bytes = usize::try_from(limit.bytes).unwrap_or(usize::MAX);
@@ -33,7 +32,6 @@ pub(super) fn divide(env: &Env, config: &Config, of_machine: Option<MemoryLimit>
     for (setting, asked, bytes) in [
         (REQUESTS, settings.request_bytes, shares.request_bytes),
         (TAIL_CACHE, settings.tail_cache_bytes, shares.tail_cache_bytes),
-        (READ_CACHE, settings.read_cache_bytes, shares.read_cache_bytes),
         (COMPACTION, settings.compaction_bytes, shares.compaction_bytes),
     ] {
         if asked.is_some_and(|asked| asked > bytes) {

@@ -243,7 +243,7 @@ pub struct DirOptions {
     pub engine: EngineOptions,
     /// `ottla.tail.cache.bytes`.
     pub tail_bytes: usize,
-    /// `ottla.idle.memory.percent`.
+    /// Has no effect.
     pub idle_memory_percent: u8,
     /// `ottla.disk.reserve.bytes`.
     pub reserve_bytes: i64,
@@ -329,10 +329,6 @@ pub struct DataDir {
     /// The cluster's finalized level of `ottla.version`.
     finalized_level: AtomicI16,
     logs_open: AtomicUsize,
-    /// The share of idle memory that each cache may take.
-    idle_memory_percent: u8,
-    /// The size to which the memory budget lets each cache grow.
-    grown_cache_bytes: usize,
     holder: Holder,
 }
 
@@ -378,9 +374,7 @@ impl DataDir {
         let engine = Engine::open(env, &locked.path.join("records"), &engine_options)
             .map_err(|failure| format!("log.dirs: cannot open log directory {shown}: {failure}"))?;
         let holder = Holder::Disk { lock };
-        let mut directory = DataDir::over(engine, identity.directory_id, locked.path.clone(), holder, options)?;
-        directory.grown_cache_bytes = env.memory().shares().grown_cache_bytes;
-        Ok(directory)
+        DataDir::over(engine, identity.directory_id, locked.path.clone(), holder, options)
     }
 
     /// Opens a directory on a simulated disk.
@@ -423,20 +417,8 @@ impl DataDir {
         let reserve = Arc::new(Reserve::new(options.reserve_bytes));
         let home = Arc::new(LogHome { directory: id, engine, tail, reserve });
         let (next_number, logs_open) = (Mutex::new(next_number), AtomicUsize::new(0));
-        // A simulated broker must not depend on this machine's memory.
-        let idle_memory_percent = if matches!(holder, Holder::Disk { .. }) { options.idle_memory_percent } else { 0 };
-        let directory = DataDir {
-            id,
-            path,
-            home,
-            next_number,
-            version,
-            finalized_level: AtomicI16::new(0),
-            logs_open,
-            idle_memory_percent,
-            grown_cache_bytes: 0,
-            holder,
-        };
+        let directory =
+            DataDir { id, path, home, next_number, version, finalized_level: AtomicI16::new(0), logs_open, holder };
         directory.check_free_space();
         Ok(directory)
     }
@@ -536,15 +518,10 @@ impl DataDir {
         self.home.engine.submit(write)
     }
 
-    /// Grows the caches into idle memory while readers need it, and shrinks them again. Call it every second. Blocking.
+    /// Frees the memory and closes the files that readers no longer need. Call it every second. Blocking.
     pub fn fit_caches(&self) {
-        let percent = u64::from(self.idle_memory_percent);
-        let allowed = |held: usize| {
-            let idle = if percent == 0 { 0 } else { system::idle_bytes() };
-            usize::try_from((idle + held as u64) / 100 * percent).unwrap_or(0).min(self.grown_cache_bytes)
-        };
-        self.home.tail.fit(allowed);
-        self.home.engine.fit_cache(&allowed);
+        self.home.tail.fit(|held| held);
+        self.home.engine.fit_cache(&|held| held);
     }
 
     /// Measures the free space, and logs when it falls below the reserve or recovers. Blocking.

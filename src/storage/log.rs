@@ -24,7 +24,9 @@ use std::sync::Arc;
 pub use following::{FollowerBatches, FollowerRefused, PreparedTruncation, TruncationPlan, is_compacted_beyond};
 pub use home::LogHome;
 pub use moving::{Copied, CopyRead, CopyStep, Extent, next_step};
-pub use reading::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key};
+pub use reading::{
+    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, VerifiedRead, lacks_key, read_verified,
+};
 pub(super) use reading::{sound_batch, visit_aborted};
 
 use bytes::Bytes;
@@ -401,15 +403,15 @@ impl PartitionLog {
                 }
                 Ok(batches)
             }
-            Tail::Miss => Err(ColdRead { at_least_one, is_lag: true, ..self.read_aside(from, up_to, bytes_max) }),
+            Tail::Miss => Err(ColdRead { at_least_one, ..self.read_aside(from, up_to, bytes_max) }),
         }
     }
 
     /// A read of at least one batch from disk, which the tail cache does not grow for. `from` is below `up_to`.
     pub fn read_aside(&self, from: Offset, up_to: Offset, bytes_max: usize) -> ColdRead {
         let (home, number, epochs) = (self.home.clone(), self.number, self.epochs.clone());
-        let (id, may_have_aborted, is_lag) = (self.state.id, self.aborted.may_be_stored(), false);
-        ColdRead { home, number, id, epochs, may_have_aborted, from, up_to, bytes_max, at_least_one: true, is_lag }
+        let (id, may_have_aborted) = (self.state.id, self.aborted.may_be_stored());
+        ColdRead { home, number, id, epochs, may_have_aborted, from, up_to, bytes_max, at_least_one: true }
     }
 
     /// Bytes that a read of `from..up_to` would return, at most `bytes_max`. A range that is only on disk counts as

@@ -1,8 +1,7 @@
 //! Recently appended batches in memory, shared by every log of a directory and by every consumer at the tail.
 //!
-//! The cache size follows consumer lag (`reach`). A consumer at the log end needs little. One that returns for the last
-//! gigabyte finds it cached the next time, as long as the machine has idle memory ([`TailCache::fit`]). An oversized
-//! cache also costs time: cycling through 64 MiB defeats the CPU caches, and made a produce a tenth more expensive.
+//! The cache size follows consumer lag (`reach`). A consumer at the log end needs little, and an oversized cache costs
+//! time: cycling through 64 MiB defeats the CPU caches, and made a produce a tenth more expensive.
 //!
 //! Invariants: the cached batches of one log are contiguous and end at its log end. Eviction brings the total down to
 //! its bound, oldest append of the whole directory first. A batch may be cached before it is on disk; consumers read
@@ -65,7 +64,7 @@ pub enum Tail {
 }
 
 impl TailCache {
-    /// A cache of at most `bytes_max` bytes of batches, or more while memory is idle.
+    /// A cache of at most `bytes_max` bytes of batches.
     pub fn new(bytes_max: usize) -> TailCache {
         let (logs, order, reach) = (HashMap::default(), VecDeque::new(), Reach::new(bytes_max));
         let state = CachedLogs { logs, order, count: 0, bytes: 0, appended: 0, reach, slabs: Slabs::default() };
@@ -102,15 +101,9 @@ impl TailCache {
         state.trim(length);
     }
 
-    /// Adapts the bound to consumer lag and frees memory that is not needed. Call it every second. `allowed` maps a
-    /// cache's current size in bytes to the size that it may have.
-    pub fn fit(&self, allowed: impl FnOnce(usize) -> usize) {
-        let held = {
-            let state = self.state.lock();
-            state.reach.is_short().then_some(state.bytes)
-        };
-        let allowed = held.map(allowed);
-        self.state.lock().reach.fit(allowed);
+    /// Frees memory that readers do not need. Call it every second. The argument has no effect.
+    pub fn fit(&self, _allowed: impl FnOnce(usize) -> usize) {
+        self.state.lock().reach.fit();
         while self.state.lock().trim(0) {}
         let state = &mut *self.state.lock();
         state.slabs.shrink_to(state.bytes);
@@ -125,7 +118,8 @@ impl TailCache {
         let batches = match state.logs.get(&log) {
             Some(batches) if batches.front().is_some_and(|first| first.base <= from) => batches,
             _ => {
-                state.reach.may_catch_up();
+                // The reader may catch up.
+                state.reach.read(usize::MAX);
                 return Tail::Miss;
             }
         };
@@ -211,7 +205,7 @@ fn index_of(batches: &VecDeque<Cached>, offset: Offset) -> usize {
 
 impl CachedLogs {
     fn is_too_much(&self) -> bool {
-        self.bytes > self.reach.kept_bytes() || self.bytes + self.count * ENTRY_BYTES > self.reach.bound() + SPARE_BYTES
+        self.bytes > self.reach.kept_bytes || self.bytes + self.count * ENTRY_BYTES > self.reach.bound + SPARE_BYTES
     }
 
     /// Evicts the oldest batches until the cache is at its target size. Stops early, returning true, once `least` bytes
@@ -256,7 +250,7 @@ impl CachedLogs {
 
 #[cfg(test)]
 mod tests {
-    use super::reach::{KEPT_BYTES_MIN, UNREAD_MAX};
+    use super::reach::KEPT_BYTES_MIN;
     use super::*;
 
     fn hit(
@@ -325,32 +319,6 @@ mod tests {
         assert_eq!(hit(&cache, 1, end - 3, end, MIB, true), Some(vec![MIB]));
         append(64);
         assert_eq!(cache.bytes(), KEPT_BYTES_MIN);
-    }
-
-    #[test]
-    fn idle_memory_serves_a_reader_that_falls_behind() {
-        const MIB: usize = 1 << 20;
-        let cache = TailCache::new(8 * MIB);
-        let mut next = 0;
-        let mut append = |count: usize| {
-            for _ in 0..count {
-                cache.push(1, next, next + 1, Bytes::from(vec![0; MIB]));
-                next += 1;
-            }
-            next
-        };
-        append(20);
-        cache.fit(|_| panic!("nothing is short"));
-        for read in 16..26 {
-            assert_eq!(hit(&cache, 1, read, i64::MAX, MIB, true), Some(vec![MIB]), "batch {read}");
-            cache.fit(|held| held.max(8 * MIB) + 4 * MIB);
-            append(3);
-        }
-        assert!(cache.bytes() > 20 * MIB, "the reader was that far behind");
-        cache.fit(|_| 10 * MIB);
-        assert_eq!(cache.bytes(), 10 * MIB, "memory is short");
-        (1..UNREAD_MAX).for_each(|_| cache.fit(|_| 10 * MIB));
-        assert_eq!(cache.bytes(), KEPT_BYTES_MIN, "it came no more");
     }
 
     #[test]

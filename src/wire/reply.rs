@@ -2,7 +2,7 @@
 //!
 //! A handler that sends record batches encodes its own [`Body`], whose pieces are slices of what storage holds and are
 //! never copied. Every other handler returns a message of the protocol crate, which [`Response::encode`] writes into
-//! one buffer.
+//! one buffer. Only a response to a network client may have deferred records, which its connection reads as it sends.
 //!
 //! Invariant: the first four bytes of a response are the number of bytes that follow.
 
@@ -17,22 +17,43 @@ use super::frame::SIZE_BYTES;
 use super::guard;
 use super::header::{RequestHead, put_response};
 use super::schema;
+use ottla_base::deferred_records::ResponsePart;
 
 /// A body that is already encoded, in pieces.
 #[derive(Clone, Default, Debug)]
 pub struct Body {
     parts: Vec<Bytes>,
+    /// What follows `parts`, from the first deferred records on.
+    streamed: Vec<ResponsePart>,
+}
+
+/// A body of `parts`, followed by `streamed`.
+pub fn streamed_body(parts: Vec<Bytes>, streamed: Vec<ResponsePart>) -> Body {
+    Body { parts, streamed }
+}
+
+/// All parts of a response that has deferred records; any other response is returned as the error.
+pub fn streamed_parts(response: Response) -> Result<VecDeque<ResponsePart>, Response> {
+    if response.streamed.is_empty() {
+        return Err(response);
+    }
+    let first = std::iter::once(response.head).chain(response.rest).map(ResponsePart::Bytes);
+    Ok(first.chain(response.streamed).filter(|part| part.bytes() > 0).collect())
 }
 
 impl Body {
     /// A body of these pieces, in order.
     pub fn from_parts(parts: Vec<Bytes>) -> Body {
-        Body { parts }
+        Body { parts, streamed: Vec::new() }
     }
 
     /// The same body, which keeps `guard` until its last byte is written, or until it is dropped.
     pub fn holding(mut self, guard: impl Send + 'static) -> Body {
-        if let Some(last) = self.parts.iter_mut().rfind(|part| !part.is_empty()) {
+        let streamed = self.streamed.iter_mut().filter_map(|part| match part {
+            ResponsePart::Bytes(bytes) => Some(bytes),
+            ResponsePart::Deferred(_) => None,
+        });
+        if let Some(last) = self.parts.iter_mut().chain(streamed).rfind(|part| !part.is_empty()) {
             *last = Bytes::from_owner(GuardedPiece { piece: std::mem::take(last), _guard: guard });
         }
         self
@@ -40,7 +61,7 @@ impl Body {
 
     /// Bytes in all pieces.
     pub fn len(&self) -> usize {
-        self.parts.iter().map(Bytes::len).sum()
+        self.parts.iter().map(Bytes::len).chain(self.streamed.iter().map(ResponsePart::bytes)).sum()
     }
 
     /// True for a body without bytes.
@@ -73,6 +94,7 @@ const THROTTLE_TIME: &str = "throttle_time_ms";
 pub struct Response {
     head: Bytes,
     rest: Vec<Bytes>,
+    streamed: Vec<ResponsePart>,
 }
 
 /// Which response to which request: everything that the header needs.
@@ -124,28 +146,33 @@ impl Response {
         let known = bridge::via(to.api_key, to.version);
         if known == to.version {
             message.encode(&mut out, known).map_err(|error| NotEncodable(error.to_string()))?;
-            return Response::seal(out, Vec::new());
+            return Response::seal(out, Body::default());
         }
         let mut body = BytesMut::new();
         message.encode(&mut body, known).map_err(|error| NotEncodable(error.to_string()))?;
         let body = bridge::response(to.api_key, to.version, body.freeze());
-        Response::seal(out, vec![body.map_err(|error| NotEncodable(error.to_string()))?])
+        Response::seal(out, Body::from_parts(vec![body.map_err(|error| NotEncodable(error.to_string()))?]))
     }
 
     /// Puts size and header in front of a body that is already encoded.
     pub fn with_body(to: ResponseTo, body: Body) -> Result<Response, NotEncodable> {
-        Response::seal(Response::start(to), body.parts)
+        Response::seal(Response::start(to), body)
     }
 
     /// Puts the size in front of a header and a body that another node encoded.
     pub fn forwarded(header_and_body: Bytes) -> Response {
         // It came in a frame, whose size is an i32.
         let size = i32::try_from(header_and_body.len()).unwrap_or(i32::MAX);
-        Response { head: Bytes::copy_from_slice(&size.to_be_bytes()), rest: vec![header_and_body] }
+        Response {
+            head: Bytes::copy_from_slice(&size.to_be_bytes()),
+            rest: vec![header_and_body],
+            streamed: Vec::new(),
+        }
     }
 
     /// Header and body, as one piece.
     pub fn without_size(&self) -> Bytes {
+        assert!(self.streamed.is_empty(), "only a connection reads deferred records");
         let mut bytes = BytesMut::with_capacity(self.len() - SIZE_BYTES);
         bytes.extend_from_slice(&self.head[SIZE_BYTES..]);
         self.rest.iter().for_each(|piece| bytes.extend_from_slice(piece));
@@ -173,7 +200,8 @@ impl Response {
 
     /// Bytes on the wire, the four of the size included.
     pub fn len(&self) -> usize {
-        self.head.len() + self.rest.iter().map(Bytes::len).sum::<usize>()
+        let streamed = self.streamed.iter().map(ResponsePart::bytes);
+        self.head.len() + self.rest.iter().map(Bytes::len).chain(streamed).sum::<usize>()
     }
 
     /// Never true: there is always a size.
@@ -206,13 +234,13 @@ impl Response {
         out
     }
 
-    fn seal(mut head: BytesMut, rest: Vec<Bytes>) -> Result<Response, NotEncodable> {
-        let bytes = head.len() + rest.iter().map(Bytes::len).sum::<usize>() - SIZE_BYTES;
+    fn seal(mut head: BytesMut, body: Body) -> Result<Response, NotEncodable> {
+        let bytes = head.len() + body.len() - SIZE_BYTES;
         let Ok(size) = i32::try_from(bytes) else {
             return Err(NotEncodable(format!("a response of {bytes} bytes exceeds the maximum frame size")));
         };
         head[..SIZE_BYTES].copy_from_slice(&size.to_be_bytes());
-        Ok(Response { head: head.freeze(), rest })
+        Ok(Response { head: head.freeze(), rest: body.parts, streamed: body.streamed })
     }
 }
 
@@ -226,6 +254,7 @@ pub struct Outgoing {
 impl Outgoing {
     /// Adds a response at the end.
     pub fn push(&mut self, response: Response) {
+        assert!(response.streamed.is_empty(), "deferred records are sent one after the other");
         self.bytes += response.len();
         self.parts.push_back(response.head);
         self.parts.extend(response.rest.into_iter().filter(|part| !part.is_empty()));

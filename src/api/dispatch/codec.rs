@@ -5,7 +5,8 @@
 use std::any::Any;
 
 use bytes::Bytes;
-use kafka_protocol::messages::ProduceResponse;
+use kafka_protocol::messages::metadata_response::MetadataResponseTopic;
+use kafka_protocol::messages::{MetadataResponse, ProduceResponse};
 use kafka_protocol::protocol::Decodable;
 
 use crate::context::Context;
@@ -83,7 +84,8 @@ fn respond<A: IntoResponse>(ctx: &Context, answer: A) -> Option<Response> {
     let ResponseTo { api_key, correlation_id, .. } = to;
     // To walk the encoded answer would cost a small produce request two percent.
     let produced = (&answer as &dyn Any).downcast_ref::<ProduceResponse>();
-    let is_walked = A::IS_MESSAGE && produced.is_none();
+    let is_clean = (&answer as &dyn Any).downcast_ref().is_some_and(has_no_errors);
+    let is_walked = A::IS_MESSAGE && produced.is_none() && !is_clean;
     for topic in produced.map_or(&[][..], |produced| &produced.responses) {
         for partition in &topic.partition_responses {
             if partition.error_code != 0 {
@@ -113,6 +115,14 @@ fn respond<A: IntoResponse>(ctx: &Context, answer: A) -> Option<Response> {
     let (connection, bytes) = (ctx.connection.id, response.len());
     tracing::debug!(connection, api_key, correlation_id, ?taken, bytes, "response");
     Some(response)
+}
+
+/// Walking the encoded form of a large Metadata response would take as long as encoding it.
+fn has_no_errors(response: &MetadataResponse) -> bool {
+    let is_clean = |topic: &MetadataResponseTopic| {
+        topic.error_code == 0 && topic.partitions.iter().all(|partition| partition.error_code == 0)
+    };
+    response.error_code == 0 && response.topics.iter().all(is_clean)
 }
 
 pub(crate) fn encode<A: IntoResponse>(to: ResponseTo, answer: A) -> Option<Response> {

@@ -22,10 +22,12 @@ use crate::redirects::Redirects;
 use crate::reply::Reply;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
-use ottla_broker::fetch_session::{FetchKey, FetchReader, SessionRequest};
+use ottla_broker::fetch_session::{FetchKey, FetchReader, SessionRequest, changed_streamed, stream_records};
+use ottla_config::{Config, later_settings};
 use ottla_metadata::ClusterImage;
 use ottla_partitions::{
-    Fetch, FetchParams, FetchTarget, Isolation, Partition, PartitionFetch, Read, brokers_in_rack, private_fields,
+    DeferredBatches, Fetch, FetchParams, FetchTarget, Isolation, Partition, PartitionFetch, Read, brokers_in_rack,
+    count_streamed, private_fields, take_deferred,
 };
 use ottla_wire::reply::Body;
 
@@ -71,12 +73,17 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let received_ms = services.partitions.replication().ms_at(ctx.received);
     let reader = (FetchReader::new(&ctx.principal, &image, &params), received_ms);
     ctx.connection.response_pool.get_or_init(|| services.env.memory().pool(is_follower).clone());
+    if ctx.connection.sends_deferred_records {
+        stream_records(&mut plan, verification_time(&services.config.load()));
+    }
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
         let (fetch, (reads, memory)) =
             plan.run(&services.env, params, reader, |wanted| find(&ctx, is_follower || is_repair, wanted)).await;
-        let with_records = reads.iter().flatten().map(Read::bytes).filter(|bytes| *bytes > 0);
-        let bytes = RESPONSE_BYTES + with_records.map(|bytes| bytes + PARTITION_BYTES).sum::<usize>();
+        let mut deferred = take_deferred(&fetch);
+        let sizes = reads.iter().flatten().map(Read::bytes).chain(deferred.values().map(DeferredBatches::bytes));
+        let record_bytes: usize = sizes.clone().sum();
+        let bytes = RESPONSE_BYTES + record_bytes + sizes.filter(|bytes| *bytes > 0).count() * PARTITION_BYTES;
         ottla_partitions::DiskCare(&services.partitions).note_fetch(&services.env, is_repair && bytes > RESPONSE_BYTES);
         let throttle_ms = if is_follower || is_repair { 0 } else { ctx.throttle_fetch(bytes) };
         if throttle_ms > 0 {
@@ -87,13 +94,13 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
             let session_id = if plan.is_incremental { plan.session_id } else { 0 };
             return empty(version, ErrorCode::None, session_id, throttle_ms);
         }
-        fetch.count_sent(&reads);
+        count_streamed(&fetch, &reads, &deferred);
         if let Some(client) = ctx.registered().filter(|_| bytes > RESPONSE_BYTES) {
-            client.received(reads.iter().flatten().map(Read::bytes).sum());
+            client.received(record_bytes);
         }
         let image = services.metadata.image();
         let mut redirects = Redirects::new(&image, &ctx.connection.listener);
-        let partitions = plan.changed(reads).into_iter().map(|(key, read)| match read {
+        let partitions = changed_streamed(&mut plan, reads, &mut deferred).into_iter().map(|(key, read)| match read {
             Ok(read) => fetched(key, without_gaps(read, gap_format)),
             Err(error) => refused(version, key, error, &mut redirects),
         });
@@ -101,8 +108,12 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         let (partitions, nodes) = (partitions.collect(), redirects.nodes());
         let response =
             Fetched { throttle_time_ms: 0, error: ErrorCode::None, session_id: plan.session_id, partitions, nodes };
-        Body::from_parts(response.encode_for(version, gives_durable_ends)).holding(memory)
+        response.encode_streamed(version, gives_durable_ends, deferred).holding(memory)
     }))
+}
+
+fn verification_time(config: &Config) -> Duration {
+    Duration::from_millis(later_settings(config).ottla_read_verification_ms.unsigned_abs())
 }
 
 fn params(ctx: &Context, request: &FetchRequest, replica: i32, image: &ClusterImage) -> FetchParams {

@@ -13,10 +13,11 @@ use crate::reply::Reply;
 use crate::share::{AcknowledgementBatch, ShareFetchAnswer, check_partition};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicIdPartition;
+use ottla_base::memory::{RecordMemory, Reservation};
 use ottla_broker::deadlines::millis;
 use ottla_broker::share::{
     EPOCH_FINAL, EPOCH_INITIAL, ShareFetch, ShareMemberId, ShareSessionRequest, ShareTarget, SharedReads,
-    await_free_session,
+    await_free_session, run_streamed,
 };
 use ottla_wire::bridge;
 use ottla_wire::reply::Body;
@@ -69,20 +70,31 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
     ctx.connection.response_pool.get_or_init(|| ctx.services.env.memory().consumers.clone());
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
-        let fetched = async {
-            if targets.is_empty() { None } else { Some(fetch.run_reserved(&ctx.services.share_groups, targets).await) }
-        };
-        let (acknowledged, fetched) = tokio::join!(acknowledged, fetched);
-        let (shared, memory) = fetched.unzip();
-        let shared = shared.unwrap_or_default();
+        let (acknowledged, (shared, memory)) = tokio::join!(acknowledged, acquire(&ctx, &fetch, &targets));
         if is_final {
             ctx.services.share_groups.end_session(&member);
         }
         let throttle_ms = if wait_ms > 0 { wait_ms } else { ctx.charge_fetch(bytes_of(&shared)) };
-        ShareFetchAnswer::new(&ctx, named, acknowledged, shared, (throttle_ms, settings.lock_ms))
-            .encode()
-            .holding(memory)
+        let answer = ShareFetchAnswer::new(&ctx, named, acknowledged, shared, (throttle_ms, settings.lock_ms));
+        if memory.is_some() {
+            return answer.encode().holding(memory);
+        }
+        let hosted = |id| Some(&targets.iter().find(|(target, _)| *target == id)?.1.as_ref().ok()?.partition);
+        answer.encode_streamed(RecordMemory::new(&ctx.services.env.memory().consumers), hosted)
     }))
+}
+
+/// The acquired records, and their memory unless the connection can defer them.
+async fn acquire(ctx: &Context, fetch: &ShareFetch, targets: &[ShareTarget]) -> (SharedReads, Option<Reservation>) {
+    let groups = &ctx.services.share_groups;
+    if targets.is_empty() {
+        return (SharedReads::new(), None);
+    }
+    if ctx.connection.sends_deferred_records {
+        return (run_streamed(fetch, groups, targets.to_vec()).await, None);
+    }
+    let (shared, memory) = fetch.run_reserved(groups, targets.to_vec()).await;
+    (shared, Some(memory))
 }
 
 /// A member that is refused a session would try again at once, so its response waits for a free one.

@@ -3,6 +3,7 @@
 //! Invariant: the bytes equal what the protocol crate would encode; a test compares them.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 
@@ -12,8 +13,10 @@ use crate::fetch_body::BodyWriter;
 use crate::redirects::{Node, Redirects};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
+use ottla_base::memory::RecordMemory;
 use ottla_broker::share::SharedReads;
 use ottla_partitions::share::AcquiredRange;
+use ottla_partitions::{DeferredBatches, DeferredReads, Partition};
 use ottla_wire::reply::Body;
 
 /// A version of Fetch with the same lengths and tags.
@@ -81,7 +84,30 @@ impl ShareFetchAnswer {
     }
 
     pub fn encode(self) -> Body {
+        self.encode_with(DeferredReads::new())
+    }
+
+    /// Encodes for a connection that sends deferred records. `hosted` finds a partition that has batches.
+    pub(crate) fn encode_streamed<'a>(
+        mut self,
+        mut memory: RecordMemory,
+        hosted: impl Fn(TopicIdPartition) -> Option<&'a Arc<Partition>>,
+    ) -> Body {
+        let mut deferred = DeferredReads::new();
+        for (at, (id, answer)) in self.partitions.iter_mut().enumerate().filter(|(_, it)| !it.1.batches.is_empty()) {
+            if !memory.try_add(answer.batches.iter().map(Bytes::len).sum())
+                && let Some(batches) = hosted(*id).and_then(|it| DeferredBatches::of_subset(it, &answer.batches))
+            {
+                deferred.insert(at, batches);
+                answer.batches = Vec::new();
+            }
+        }
+        self.encode_with(deferred).holding(memory)
+    }
+
+    fn encode_with(self, deferred: DeferredReads) -> Body {
         let mut body = BodyWriter::new(LIKE_FETCH);
+        body.deferred = deferred;
         body.current.put_i32(self.throttle_time_ms);
         body.current.put_i16(self.error.code.code());
         body.string((!self.error.message.is_empty()).then_some(self.error.message.as_str()));
@@ -106,7 +132,7 @@ impl ShareFetchAnswer {
         }
         body.node_list(&self.nodes);
         body.tags();
-        Body::from_parts(body.finish())
+        body.finish()
     }
 }
 

@@ -1,10 +1,11 @@
 //! The memory for the records in fetch responses, from before they are read until they are written to the socket.
 //!
-//! A fetch reserves before it reads, and reads no more than it got. The more responses are under way, the less each
-//! gets. When not even the least is free, fetches wait in the order of their arrival.
+//! A fetch of a network client never waits here ([`RecordMemory`]): records that it cannot hold are read again while
+//! they are sent. A fetch from inside the broker needs all its records at once. It reserves before it reads, reads no
+//! more than it got, and waits in the order of arrival if not even the least is free.
 //!
-//! Invariants: used = Σ reservations. Only a batch above three quarters of the size is granted beyond it. Small
-//! reservations never wait, because the number of connections bounds them. A fetch holds nothing while it waits.
+//! Invariants: used = Σ reservations. Small reservations are always granted, because the number of connections bounds
+//! them. A fetch holds nothing while it waits.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -32,6 +33,9 @@ pub struct Reservation {
     pool: ResponsePool,
     bytes: usize,
 }
+
+/// The memory of records that can be read again. It is granted at once or not at all.
+pub struct RecordMemory(Reservation);
 
 #[derive(Default)]
 struct PoolState {
@@ -176,6 +180,47 @@ impl Reservation {
 impl Drop for Reservation {
     fn drop(&mut self) {
         self.settle(0);
+    }
+}
+
+impl RecordMemory {
+    /// Holds nothing yet.
+    pub fn new(pool: &ResponsePool) -> RecordMemory {
+        RecordMemory(Reservation { pool: pool.clone(), bytes: 0 })
+    }
+
+    /// What responses that wait for their clients may still take. They get half of the pool. The other half is for
+    /// records that are being sent, and for fetches from inside the broker.
+    pub fn available_bytes(&self) -> usize {
+        let state = self.0.pool.0.lock();
+        (state.size / 2).saturating_sub(state.used)
+    }
+
+    /// Takes `bytes` more, if they are available or the total stays small.
+    pub fn try_add(&mut self, bytes: usize) -> bool {
+        let total = self.0.bytes + bytes;
+        let mut state = self.0.pool.0.lock();
+        let fits = total <= SMALL_BYTES || (state.used + bytes <= state.size / 2 && state.waiting.is_empty());
+        if fits {
+            state.change(std::mem::replace(&mut self.0.bytes, total), total);
+        }
+        fits
+    }
+
+    /// Changes the amount to `bytes` that are in memory already.
+    pub fn set(&mut self, bytes: usize) {
+        self.0.settle(bytes);
+    }
+
+    /// True if holders should give up what they can.
+    pub fn is_short(&self) -> bool {
+        let state = self.0.pool.0.lock();
+        state.used > state.size || !state.waiting.is_empty()
+    }
+
+    /// The reservation, for the response to keep.
+    pub fn into_reservation(self) -> Reservation {
+        self.0
     }
 }
 

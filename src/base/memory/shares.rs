@@ -2,8 +2,8 @@
 //!
 //! The program and each data directory need a fixed amount. An eighth of the rest is left to the allocator, which
 //! returns freed pages late. Each use gets its weight of the remainder, but no more than it has a use for, and
-//! sorting and the caches may use what is then left. A setting takes the place of a weight, and may take up to half of
-//! the other shares.
+//! sorting may use half of what is then left. A setting takes the place of a weight, and may take up to half of the
+//! other shares.
 //!
 //! Invariant: fixed amounts + Σ shares ≤ limit, unless the fixed amounts are above three quarters of the limit.
 
@@ -30,7 +30,7 @@ pub struct MemorySettings {
     pub request_bytes: Option<usize>,
     /// `ottla.tail.cache.bytes`.
     pub tail_cache_bytes: Option<usize>,
-    /// `ottla.read.cache.bytes`.
+    /// Has no effect: the kernel caches what is read.
     pub read_cache_bytes: Option<usize>,
     /// `log.cleaner.dedupe.buffer.size`.
     pub compaction_bytes: Option<usize>,
@@ -51,11 +51,11 @@ pub struct MemoryShares {
     pub follower_response_bytes: usize,
     /// The responses that all replica fetchers of this broker ask for at a time.
     pub replica_fetcher_bytes: usize,
-    /// The tail cache of each data directory, without idle memory.
+    /// The tail cache of each data directory.
     pub tail_cache_bytes: usize,
-    /// The read cache of each data directory, without idle memory.
+    /// Always 0: the kernel caches what is read.
     pub read_cache_bytes: usize,
-    /// The size to which any one cache may grow while memory is idle.
+    /// The tail cache of each data directory together with its [`sorting_bytes`].
     pub grown_cache_bytes: usize,
     /// The key tables of all cleaner threads.
     pub compaction_bytes: usize,
@@ -89,15 +89,14 @@ impl MemoryShares {
             claim(2, 2 * 64 * MIB, None),
             claim(2, 256 * MIB, None),
             claim(3, directories * 64 * MIB, of_all(settings.tail_cache_bytes)),
-            claim(4, directories * 64 * MIB, of_all(settings.read_cache_bytes)),
             // The setting can be raised while the broker runs, so the share does not end at its default.
             claim(2, usize::MAX, settings.compaction_bytes.filter(|bytes| *bytes > available / 14)),
             claim(3, THREADS_MAX * THREAD_BYTES, None),
         ];
         let granted = grant(available, claims);
         let spare = available.saturating_sub(granted.iter().sum());
-        let spare = spare - (spare / 2).min(directories * SORTING_BYTES_MAX);
-        let [requests, writes, consumers, followers, fetchers, tail, read, compaction, threads] = granted;
+        let sorting = (spare / 2).min(directories * SORTING_BYTES_MAX);
+        let [requests, writes, consumers, followers, fetchers, tail, compaction, threads] = granted;
         MemoryShares {
             limit_bytes,
             request_bytes: (requests / 4 * 3).min(settings.request_bytes.unwrap_or(usize::MAX)),
@@ -106,8 +105,8 @@ impl MemoryShares {
             follower_response_bytes: followers / 2,
             replica_fetcher_bytes: fetchers,
             tail_cache_bytes: tail / directories,
-            read_cache_bytes: read / directories,
-            grown_cache_bytes: (tail.min(read) + spare / 2) / directories,
+            read_cache_bytes: 0,
+            grown_cache_bytes: tail / directories + sorting / directories,
             compaction_bytes: compaction,
             blocking_threads: (threads / THREAD_BYTES).clamp(THREADS_MIN, THREADS_MAX),
         }
@@ -117,8 +116,7 @@ impl MemoryShares {
 /// The batches that each data directory may hold until they are sorted: half of what no other use claims. It is no
 /// field, because [`MemoryShares`] is exported.
 pub fn sorting_bytes(shares: &MemoryShares) -> usize {
-    let growth = shares.grown_cache_bytes.saturating_sub(shares.tail_cache_bytes.min(shares.read_cache_bytes) + 1);
-    (2 * growth).min(SORTING_BYTES_MAX)
+    shares.grown_cache_bytes.saturating_sub(shares.tail_cache_bytes)
 }
 
 /// The memory for HTTP requests and responses within a limit. The maximum holds the largest documented request.
@@ -163,10 +161,9 @@ mod tests {
 
     /// What the process takes when every share is used up.
     fn total(shares: &MemoryShares, directories: usize) -> usize {
-        let caches = [shares.tail_cache_bytes, shares.read_cache_bytes].map(|own| own.max(shares.grown_cache_bytes));
         PROGRAM_BYTES
             + directories * (DIRECTORY_BYTES + shares.write_queue_bytes + sorting_bytes(shares))
-            + directories * (caches[0] + caches[1])
+            + directories * shares.tail_cache_bytes
             + shares.request_bytes / 3 * 4
             + 2 * (shares.consumer_response_bytes + shares.follower_response_bytes)
             + shares.replica_fetcher_bytes
@@ -178,8 +175,8 @@ mod tests {
     fn the_shares_stay_within_the_limit_whatever_is_set() {
         for (limit, directories) in [(256 * MIB, 1), (512 * MIB, 3), (4 << 30, 12), (1 << 40, 1)] {
             for set in [None, Some(0), Some(100 * MIB), Some(i64::MAX as usize)] {
-                let one = MemorySettings { directories, read_cache_bytes: set, ..MemorySettings::default() };
-                let all = MemorySettings { request_bytes: set, tail_cache_bytes: set, compaction_bytes: set, ..one };
+                let one = MemorySettings { directories, tail_cache_bytes: set, ..MemorySettings::default() };
+                let all = MemorySettings { request_bytes: set, compaction_bytes: set, ..one };
                 for settings in [one, all] {
                     let shares = MemoryShares::of(limit, &settings);
                     assert!(total(&shares, directories) <= limit, "{settings:?} {shares:?}");
@@ -190,11 +187,11 @@ mod tests {
     }
 
     #[test]
-    fn a_large_machine_has_the_defaults_and_room_for_caches() {
+    fn a_large_machine_has_the_defaults_and_memory_for_sorting() {
         let shares = MemoryShares::of(16 << 30, &MemorySettings::default());
-        assert_eq!((shares.tail_cache_bytes, shares.read_cache_bytes), (64 * MIB, 64 * MIB));
+        assert_eq!(shares.tail_cache_bytes, 64 * MIB);
         assert_eq!((shares.request_bytes.div_ceil(MIB), shares.blocking_threads), (512, THREADS_MAX));
-        assert!(shares.grown_cache_bytes > 4 << 30 && shares.compaction_bytes > 128 * MIB);
+        assert!(shares.compaction_bytes > 128 * MIB);
         assert_eq!(sorting_bytes(&shares), SORTING_BYTES_MAX);
     }
 
@@ -204,6 +201,6 @@ mod tests {
         let settings = MemorySettings { tail_cache_bytes: Some(64 * MIB), ..MemorySettings::default() };
         let shares = MemoryShares::of(256 * MIB, &settings);
         assert_eq!(shares.tail_cache_bytes, 64 * MIB);
-        assert!(derived.tail_cache_bytes < 64 * MIB && shares.read_cache_bytes < derived.read_cache_bytes);
+        assert!(derived.tail_cache_bytes < 64 * MIB && shares.request_bytes < derived.request_bytes);
     }
 }

@@ -4,6 +4,8 @@ mod memory;
 
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::num::NonZeroU64;
+use std::ops::Range;
 use std::os::fd::AsRawFd;
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
@@ -11,6 +13,7 @@ use std::sync::LazyLock;
 
 use memmap2::MmapMut;
 use nix::sys::socket::{setsockopt, sockopt};
+use ottla_page_cache::CachedPages;
 use rustix::fs::{Advice, AtFlags, StatxFlags, fadvise, statx};
 use rustix::param::page_size;
 use socket2::SockRef;
@@ -19,12 +22,15 @@ use tokio::net::TcpStream;
 use super::figures::{DiskTraffic, VolumeSpace};
 use super::port::{ReservedPort, bind_free_port};
 
-pub use memory::{idle_bytes, memory_limit};
+pub use memory::memory_limit;
 
 /// The folder with one entry for each open file of this process.
 pub(super) const DESCRIPTORS: &str = "/proc/self/fd";
 /// The soft limit of open files may be as high as the hard one.
 pub(super) const OPEN_FILES_MAX: u64 = u64::MAX;
+
+/// The flag that lets a socket combine a short write with the next one.
+pub(crate) const MORE_FOLLOWS: i32 = libc::MSG_MORE;
 
 const SOCKET_PATH_BYTES_MAX: usize = 107;
 
@@ -53,6 +59,23 @@ pub fn open_direct(options: &OpenOptions, path: &Path, block_bytes: usize) -> io
 /// pages that are marked clean but never reached the disk.
 pub fn forget_cached(file: &File) -> io::Result<()> {
     Ok(fadvise(file, 0, None, Advice::DontNeed)?)
+}
+
+/// Which of the first `bytes` of `file` are in the page cache; `None` if the kernel does not tell.
+pub fn cached_pages(file: &File, bytes: u64) -> Option<CachedPages> {
+    CachedPages::of(file, bytes)
+}
+
+/// Turns off the kernel's read-ahead for `file`. It is only an optimisation, so a refusal is ignored.
+pub fn advise_random(file: &File) {
+    let _ = fadvise(file, 0, None, Advice::Random);
+}
+
+/// Starts reading `range` into the page cache. The read that needs it reports any error.
+pub fn prefetch(file: &File, range: Range<u64>) {
+    if let Some(length) = NonZeroU64::new(range.end.saturating_sub(range.start)) {
+        let _ = fadvise(file, range.start, Some(length), Advice::WillNeed);
+    }
 }
 
 /// The space of the file system that holds `path`; `None` if it does not report it.

@@ -4,9 +4,11 @@
 use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io;
+use std::ops::Range;
 use std::path::Path;
 
 use memmap2::MmapMut;
+use ottla_page_cache::CachedPages;
 use parking_lot::Mutex;
 use tokio::net::TcpStream;
 
@@ -17,6 +19,9 @@ use super::port::{ReservedPort, bind_free_port};
 pub(super) const DESCRIPTORS: &str = "/dev/fd";
 /// `OPEN_MAX` of macOS. Its hard limit of open files is "unlimited", which `setrlimit` may refuse as a soft limit.
 pub(super) const OPEN_FILES_MAX: u64 = 10_240;
+
+/// No flag: each write is sent at once.
+pub(crate) const MORE_FOLLOWS: i32 = 0;
 
 /// The limit of macOS, which is lower than that of Linux.
 const SOCKET_PATH_BYTES_MAX: usize = 103;
@@ -30,6 +35,17 @@ pub fn open_direct(_options: &OpenOptions, _path: &Path, _block_bytes: usize) ->
 pub fn forget_cached(_file: &File) -> io::Result<()> {
     Ok(())
 }
+
+/// Unknown, so every fetch reads and verifies its batches.
+pub fn cached_pages(_file: &File, _bytes: u64) -> Option<CachedPages> {
+    None
+}
+
+/// Does nothing: the kernel reads ahead as it sees fit.
+pub fn advise_random(_file: &File) {}
+
+/// Does nothing: ranges are read one after the other.
+pub fn prefetch(_file: &File, _range: Range<u64>) {}
 
 /// The space of the file system that holds `path`; `None` if it does not report it.
 pub fn volume_space(path: &Path) -> Option<VolumeSpace> {
@@ -50,11 +66,6 @@ pub fn boot_id() -> Option<String> {
 /// Unknown, so the broker divides `ottla.memory.bytes`, or else an assumed limit.
 pub fn memory_limit() -> Option<MemoryLimit> {
     None
-}
-
-/// Unknown, which counts as zero: no cache grows beyond its share.
-pub fn idle_bytes() -> u64 {
-    0
 }
 
 /// Unknown: `getrusage` tells only the peak.

@@ -3,6 +3,7 @@
 //! Invariant: only the newest request of a session takes its news and shortens its list.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
 
@@ -13,7 +14,8 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_metadata::{Acls, ClusterImage};
 use ottla_partitions::{
-    Fetch, FetchParams, FetchTarget, Isolation, NewsList, PartitionFetch, Read, Reads, ReservedReads,
+    DeferredReads, Fetch, FetchParams, FetchTarget, Isolation, NewsList, PartitionFetch, Read, Reads, ReservedReads,
+    new_fetch,
 };
 
 /// What the answer for a partition depends on, besides the partition. A change is news of every partition.
@@ -49,11 +51,46 @@ pub struct FetchPlan {
     pub wanted: Vec<(FetchKey, PartitionFetch)>,
     /// Which of them were idle in the last round.
     idle: Vec<bool>,
+    /// See [`new_fetch`].
+    streamed: Option<Duration>,
+}
+
+/// Makes the fetches of `plan` streamed: see [`new_fetch`].
+pub fn stream_records(plan: &mut FetchPlan, verification: Duration) {
+    plan.streamed = Some(verification);
+}
+
+/// As [`FetchPlan::changed`], for a streamed fetch. The indexes of `deferred` become those of the result.
+pub fn changed_streamed(
+    plan: &mut FetchPlan,
+    reads: Reads,
+    deferred: &mut DeferredReads,
+) -> Vec<(FetchKey, Result<Read, ErrorCode>)> {
+    let keys = std::mem::take(&mut plan.wanted).into_iter().map(|(key, _)| key);
+    let all: Vec<_> = keys.zip(reads).collect();
+    let Some(session) = &plan.session else { return all };
+    let session = &mut *session.lock();
+    if session.next_epoch == plan.next_epoch {
+        let idle = all.iter().zip(&plan.idle).filter(|(_, is_idle)| **is_idle);
+        for place in idle.filter_map(|((key, _), _)| session.places.get(key)) {
+            session.listed.remove(place);
+        }
+    }
+    let mut changed = Vec::with_capacity(all.len());
+    for (at, (key, read)) in all.into_iter().enumerate() {
+        let batches = deferred.remove(&at);
+        if session.update(&key, &read, batches.is_some()) || !plan.is_incremental {
+            deferred.extend(batches.map(|batches| (changed.len(), batches)));
+            changed.push((key, read));
+        }
+    }
+    changed
 }
 
 impl FetchPlan {
     pub(super) fn without_session(wanted: Vec<(FetchKey, PartitionFetch)>) -> FetchPlan {
-        FetchPlan { session_id: 0, session: None, next_epoch: 0, is_incremental: false, wanted, idle: Vec::new() }
+        let idle = Vec::new();
+        FetchPlan { session_id: 0, session: None, next_epoch: 0, is_incremental: false, wanted, idle, streamed: None }
     }
 
     pub(super) fn in_session(
@@ -63,7 +100,7 @@ impl FetchPlan {
         wanted: Vec<(FetchKey, PartitionFetch)>,
     ) -> FetchPlan {
         let (session_id, next_epoch, session) = (session.id, session.next_epoch, Some(shared.clone()));
-        FetchPlan { session_id, session, next_epoch, is_incremental, wanted, idle: Vec::new() }
+        FetchPlan { session_id, session, next_epoch, is_incremental, wanted, idle: Vec::new(), streamed: None }
     }
 
     /// Reads, and as long as there is not enough, waits for news and reads again. Returns the last round. `now_ms` is
@@ -76,7 +113,7 @@ impl FetchPlan {
         find: impl Fn(&[(FetchKey, PartitionFetch)]) -> Vec<FetchTarget>,
     ) -> (Arc<Fetch>, ReservedReads) {
         let Some(session) = self.session.clone() else {
-            let fetch = Fetch::new(env, params, find(&self.wanted));
+            let fetch = new_fetch(env, params, find(&self.wanted), self.streamed);
             let reads = fetch.run_reserved().await;
             return (fetch, reads);
         };
@@ -88,7 +125,7 @@ impl FetchPlan {
             is_last |= !self.take_news(&mut session.lock(), &news);
             let targets = find(&self.wanted);
             session.lock().watch(&self.wanted, &targets);
-            let fetch = Fetch::new(env, params.clone(), targets);
+            let fetch = new_fetch(env, params.clone(), targets, self.streamed);
             if is_first || is_last || fetch.may_be_enough() {
                 let (reads, is_enough) = fetch.read(is_first).await;
                 if is_enough || is_last {
@@ -116,19 +153,7 @@ impl FetchPlan {
 
     /// What the response contains of `reads`, which come in the order of `wanted`. The session takes it for sent.
     pub fn changed(&mut self, reads: Reads) -> Vec<(FetchKey, Result<Read, ErrorCode>)> {
-        let keys = std::mem::take(&mut self.wanted).into_iter().map(|(key, _)| key);
-        let mut changed: Vec<_> = keys.zip(reads).collect();
-        if let Some(session) = &self.session {
-            let session = &mut *session.lock();
-            if session.next_epoch == self.next_epoch {
-                let idle = changed.iter().zip(&self.idle).filter(|(_, is_idle)| **is_idle);
-                for place in idle.filter_map(|((key, _), _)| session.places.get(key)) {
-                    session.listed.remove(place);
-                }
-            }
-            changed.retain(|(key, read)| session.update(key, read) || !self.is_incremental);
-        }
-        changed
+        changed_streamed(self, reads, &mut DeferredReads::new())
     }
 }
 

@@ -19,7 +19,7 @@ use super::hosted::HostedSharePartition;
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, TopicIdPartition};
-use ottla_base::memory::Reservation;
+use ottla_base::memory::{RecordMemory, Reservation};
 use ottla_partitions::share::{AcquireRequest, AcquiredRange, LogBatch, NextRead};
 use ottla_partitions::{FetchWait, Read, ReadRequest};
 use ottla_records::{BatchHeader, CommittedBatches, gaps};
@@ -67,6 +67,11 @@ pub type ShareTarget = (TopicIdPartition, Result<Arc<HostedSharePartition>, Erro
 /// Partitions with records or an error.
 pub type SharedReads = Vec<(TopicIdPartition, Result<SharedRecords, ErrorCode>)>;
 
+/// As [`ShareFetch::run`], without waiting for memory. The caller must account for the batches, or defer them.
+pub async fn run_streamed(fetch: &ShareFetch, groups: &Arc<ShareGroups>, targets: Vec<ShareTarget>) -> SharedReads {
+    fetch.run_for(groups, targets, true).await.0
+}
+
 impl ShareFetch {
     /// Acquires records, and waits until there are some.
     pub async fn run(&self, groups: &Arc<ShareGroups>, targets: Vec<ShareTarget>) -> SharedReads {
@@ -79,6 +84,15 @@ impl ShareFetch {
         groups: &Arc<ShareGroups>,
         targets: Vec<ShareTarget>,
     ) -> (SharedReads, Reservation) {
+        self.run_for(groups, targets, false).await
+    }
+
+    async fn run_for(
+        &self,
+        groups: &Arc<ShareGroups>,
+        targets: Vec<ShareTarget>,
+        is_streamed: bool,
+    ) -> (SharedReads, Reservation) {
         let deadline = groups.env.now() + self.wait_max;
         loop {
             // A new one each time, so that the lists of partitions without news can drop the earlier ones.
@@ -87,19 +101,30 @@ impl ShareFetch {
             let left = deadline.saturating_duration_since(groups.env.now());
             let readable = self.readable_bytes(&targets);
             if left.is_zero() || readable >= self.bytes_min.clamp(1, self.bytes_max.max(1)) {
-                // A fetch with nothing to read does not wait for memory.
-                let bytes_max = if readable == 0 { 0 } else { self.bytes_max };
-                // Acquired records cannot be dropped and read again, so there must be room for a batch of usual size.
-                let batch_bytes = READ_BYTES.min(bytes_max);
-                let mut memory = groups.env.memory().consumers.reserve(batch_bytes, self.bytes_min, bytes_max).await;
-                let shared = ShareFetch { bytes_max: memory.bytes(), ..self.clone() }.acquire(groups, &targets).await;
+                let (bytes_max, mut memory) = self.reserve(groups, readable, is_streamed).await;
+                let shared = ShareFetch { bytes_max, ..self.clone() }.acquire(groups, &targets).await;
                 if left.is_zero() || !shared.is_empty() {
-                    memory.settle(shared.iter().flat_map(|(_, records)| records).map(SharedRecords::bytes).sum());
+                    let bytes = shared.iter().flat_map(|(_, records)| records).map(SharedRecords::bytes).sum();
+                    memory.settle(if is_streamed { 0 } else { bytes });
                     return (shared, memory);
                 }
             }
             groups.env.timeout(left, wait.news()).await;
         }
+    }
+
+    /// The most bytes to acquire, and the memory for them.
+    async fn reserve(&self, groups: &ShareGroups, readable: usize, is_streamed: bool) -> (usize, Reservation) {
+        let pool = &groups.env.memory().consumers;
+        // A fetch with nothing to read does not wait for memory.
+        let bytes_max = if readable == 0 { 0 } else { self.bytes_max };
+        if is_streamed {
+            let memory = RecordMemory::new(pool);
+            return (bytes_max.min(READ_BYTES.max(memory.available_bytes() / 4)), memory.into_reservation());
+        }
+        // Acquired records cannot be dropped and read again, so there must be room for a batch of usual size.
+        let memory = pool.reserve(READ_BYTES.min(bytes_max), self.bytes_min, bytes_max).await;
+        (memory.bytes(), memory)
     }
 
     /// The bytes that can be read now; the largest number if a partition has an error.

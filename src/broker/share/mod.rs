@@ -27,7 +27,7 @@ mod pruning;
 mod retries;
 mod sessions;
 
-pub use fetch::{ShareFetch, ShareTarget, SharedReads};
+pub use fetch::{ShareFetch, ShareTarget, SharedReads, run_streamed};
 pub use groups::{ShareConnection, ShareGroups, ShareSettings, await_free_session, retries_of};
 pub use hosted::HostedSharePartition;
 pub use offsets::{ShareOffsets, SharePartitionProgress};

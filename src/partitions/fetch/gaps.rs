@@ -14,8 +14,35 @@ use ottla_records::{BatchHeader, gaps};
 /// The most reads of one partition in one round. The consumer continues a longer gap with its next fetch.
 const READS_MAX: usize = 8;
 
+/// Which batches of a partition a reader gets.
+#[derive(Clone, Copy)]
+pub(super) enum BatchSelection {
+    Stored,
+    WithRecords,
+}
+
+impl BatchSelection {
+    pub(super) fn includes(self, batch: &[u8]) -> bool {
+        matches!(self, BatchSelection::Stored) || !gaps::is_empty(batch)
+    }
+
+    pub(super) fn read_now(self, partition: &Partition, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
+        match self {
+            BatchSelection::Stored => partition.read_now(ask),
+            BatchSelection::WithRecords => read_now(partition, ask),
+        }
+    }
+
+    pub(super) fn read_blocking(self, partition: &Partition, ask: &ReadRequest) -> Result<Read, ErrorCode> {
+        match self {
+            BatchSelection::Stored => partition.read_blocking(ask),
+            BatchSelection::WithRecords => read_blocking(partition, ask),
+        }
+    }
+}
+
 /// As [`Partition::read_now`]; also `None` if the read may have found no record.
-pub(super) fn read_now(partition: &Partition, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
+fn read_now(partition: &Partition, ask: &ReadRequest) -> Option<Result<Read, ErrorCode>> {
     let mut read = match partition.read_now(ask)? {
         Ok(read) if !read.batches.is_empty() => read,
         other => return Some(other),
@@ -26,7 +53,7 @@ pub(super) fn read_now(partition: &Partition, ask: &ReadRequest) -> Option<Resul
 }
 
 /// As [`Partition::read_blocking`], but continues behind reads that find no record.
-pub(super) fn read_blocking(partition: &Partition, ask: &ReadRequest) -> Result<Read, ErrorCode> {
+fn read_blocking(partition: &Partition, ask: &ReadRequest) -> Result<Read, ErrorCode> {
     read_past_gap(ask, |ask| partition.read_blocking(ask))
 }
 

@@ -187,10 +187,10 @@ impl Partition {
     }
 
     /// Counts the records of batches whose bytes [`Partition::count_sent`] has counted for a consumer.
-    pub(crate) fn count_consumed(&self, batches: &[Bytes]) {
+    pub(crate) fn count_consumed(&self, batches: &[Bytes], deferred_records: u64) {
         let headers = batches.iter().filter_map(|batch| BatchHeader::parse(batch).ok());
         let records = headers.filter(|header| !header.is_control()).map(|header| header.records_count.max(0) as u64);
-        self.replication.traffic.records_out.fetch_add(records.sum(), Ordering::Relaxed);
+        self.replication.traffic.records_out.fetch_add(deferred_records + records.sum::<u64>(), Ordering::Relaxed);
     }
 
     /// Counts bytes against the quota of throttled replicas.

@@ -19,7 +19,8 @@ use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
 use ottla_base::sabotage;
 use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::aborted::AbortedTransaction;
-use ottla_storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key};
+use ottla_storage::engine::{SummarizedRange, VerificationRules};
+use ottla_storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key, read_verified};
 
 /// Which records a reader may see (KIP-98 and Fetch's replica id).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -214,6 +215,24 @@ impl Partition {
     pub fn read_blocking(&self, ask: &ReadRequest) -> Result<Read, ErrorCode> {
         let (read, hidden) = self.read_stored(ask)?;
         self.filtered(read, &hidden)
+    }
+
+    /// Finds batches that are on disk as ranges of files. `None` if they have to be read with
+    /// [`Partition::read_blocking`]. Blocking.
+    pub(crate) fn read_ranges(
+        &self,
+        ask: &ReadRequest,
+        rules: VerificationRules,
+    ) -> Option<(Read, Vec<SummarizedRange>)> {
+        let local_start = self.local_start_if_tiered();
+        let (Planned::OnDisk(read, work), hidden) = self.plan_read(ask).ok()? else { return None };
+        let found = (hidden.is_empty() || hidden.end() <= ask.from)
+            .then(|| read_verified(&work, rules, read.aborted.is_some()))?
+            .filter(|found| hidden.is_empty() || hidden.end() <= found.ranges[0].0.base_offset)?;
+        // If the offset has left the disk meanwhile, the read may have passed over it.
+        let has_left = self.local_start_if_tiered() > local_start.max(ask.from);
+        let aborted = read.aborted.as_ref().map(|_| first_offsets(&found.aborted));
+        (!has_left).then_some((Read { aborted, ..read }, found.ranges))
     }
 
     /// The batches as they are stored, and the erasures that must still be applied to them.

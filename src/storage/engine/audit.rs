@@ -10,7 +10,6 @@ use super::plan::{PlanLimits, plan};
 use super::rows::RowView;
 use super::value_format::{FileNumber, SEALED};
 use super::write::StorageFailure;
-use ottla_base::ids::WallMillis;
 
 /// Everything that is wrong, each with the file that it concerns. `length_of` gives the size of a file that exists.
 pub(super) fn audit(
@@ -76,7 +75,7 @@ pub(super) fn audit(
 
 /// Finds the rows of batches that lie inside a block.
 fn audit_unsealed(view: &dyn RowView, wrong: &mut Vec<(FileNumber, String)>) -> Result<(), StorageFailure> {
-    let limits = PlanLimits { row_bytes: 4 << 20, block_bytes: u64::MAX, ahead_bytes: 0, since: WallMillis::MIN };
+    let limits = PlanLimits { block_bytes: u64::MAX, ..PlanLimits::of(4 << 20) };
     let (mut from, mut end) = (0, 0);
     while from < ID_END {
         let next = plan(view, from..ID_END, limits)?;

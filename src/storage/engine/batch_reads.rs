@@ -10,9 +10,8 @@ use bytes::Bytes;
 
 use super::batch_rows::{BatchId, BatchRow, key_of};
 use super::blocks::SealedBlock;
-use super::io_budget::IoClass;
 use super::plan::{self, BatchSource, PlanLimits, ReadPlan};
-use super::reads::{GAP_MAX, Layout, PAGE_SHARE, WantedPlace};
+use super::reads::{self, GAP_MAX, is_near};
 use super::store::Store;
 use super::value_format::{SEALED, ValuePlace};
 use super::write::{StorageFailure, io_failed};
@@ -22,19 +21,12 @@ use ottla_base::ids::WallMillis;
 const STEP_BYTES_MIN: u64 = 64 << 10;
 const STEP_BYTES_MAX: u64 = 4 << 20;
 /// Bytes of blocks behind a fetch that are looked up for reading ahead.
-const AHEAD_BYTES: u64 = 3 << 20;
-/// The maximum distance in the value log between the batches of one fetch, if they are read in whole pages. It keeps
-/// consumers of interleaved partitions close together, so that each finds the pages that the others have read.
-const READ_SPAN_MAX: u64 = 8 << 20;
+pub(super) const AHEAD_BYTES: u64 = 2 << 20;
 /// One step makes at most so many separate reads. A fetch ends after one that did, or after this time.
 const STEP_READS_MAX: usize = 128;
 const FETCH_TIME_MAX: Duration = Duration::from_millis(100);
-/// The size and the reads of a step while the I/O scheduler slows them, so that a fetch still ends in time.
-const SLOWED_STEP: (u64, usize) = (512 << 10, 8);
-/// In a value file, a smaller block is read like an unsealed batch. Below the second size, reading it alone wastes more
-/// than half as many bytes again.
+/// In a value file, a smaller block is read like an unsealed batch.
 const SORTED_BYTES_MIN: u32 = 64 << 10;
-const DIRECT_BYTES_MIN: u32 = 8 << 10;
 
 /// A visitor that gets a batch's key and bytes, and returns whether to go on.
 pub(super) type BatchVisitor<'a> = dyn FnMut(&[u8], Bytes) -> bool + 'a;
@@ -92,13 +84,11 @@ impl BatchRead<'_, '_> {
             // Each further read would block one more thread.
             return Err(StorageFailure("disk reads are stalled".into()));
         }
-        let is_slowed = IoClass::of_thread() == IoClass::Consumer && self.store.files.scheduler().is_limiting();
-        let (bytes_max, reads_max) = if is_slowed { SLOWED_STEP } else { (STEP_BYTES_MAX, STEP_READS_MAX) };
         while !self.ids.is_empty() {
             let left = self.fetch.and_then(|fetch| fetch.bytes.checked_sub(self.bytes));
-            let step = left.map_or(self.bytes.max(STEP_BYTES_MIN), |left| left.saturating_add(1)).min(bytes_max);
+            let step = left.map_or(self.bytes.max(STEP_BYTES_MIN), |left| left.saturating_add(1)).min(STEP_BYTES_MAX);
             let ReadPlan { located, end } = self.plan(step, std::mem::take(&mut is_first))?;
-            let (count, reads) = self.count_to_read(&located, step, reads_max);
+            let (count, reads) = self.count_to_read(&located, step);
             let (now, later) = located.split_at(count);
             self.ids.start = later.first().map_or(end, |next| next.ids().start);
             let mut read = self.read(now, later)?.into_iter();
@@ -125,7 +115,7 @@ impl BatchRead<'_, '_> {
                     return Ok(self.begin);
                 }
             }
-            let is_at_end = later.first().is_some_and(|next| self.may_end(self.bytes, self.begin, next));
+            let is_at_end = later.first().is_some_and(|next| self.may_end(self.bytes, next));
             if self.fetch.is_some_and(|fetch| fetch.is_past_floor)
                 && (is_at_end || reads == STEP_READS_MAX || env.now() >= deadline)
             {
@@ -141,67 +131,43 @@ impl BatchRead<'_, '_> {
         let view = self.store.view_for_readers()?;
         // A lookup of one batch is no consumer that goes on.
         let ahead = if self.fetch.is_some_and(|fetch| fetch.bytes >= STEP_BYTES_MIN) { AHEAD_BYTES } else { 0 };
-        let limits = PlanLimits { row_bytes: step, block_bytes: step, ahead_bytes: ahead, since: self.since };
-        let Some(FetchLimits { at, .. }) = self.fetch.filter(|_| is_first) else {
-            return plan::plan(&*view, self.ids.clone(), limits);
-        };
-        // A consumer usually continues at the start of a batch, and then needs no search backwards.
-        let ahead = plan::plan(&*view, at.max(self.ids.start)..self.ids.end, limits)?;
-        let is_at_batch = ahead.located.first().is_some_and(|first| match first {
-            BatchSource::Batch(id, _) => *id == at,
-            BatchSource::Block(block) => block.first == at && block.ids.start == at,
-        });
-        if is_at_batch {
-            return Ok(ahead);
-        }
-        match plan::floor(&*view, self.ids.start..(at + 1).min(self.ids.end))? {
-            Some(floor) => plan::plan(&*view, floor..self.ids.end, limits),
-            None => Ok(ahead),
+        let limits = PlanLimits { ahead_bytes: ahead, since: self.since, ..PlanLimits::of(step) };
+        match self.fetch.filter(|_| is_first) {
+            Some(FetchLimits { at, .. }) => plan::plan_from_floor(&*view, self.ids.clone(), at, limits),
+            None => plan::plan(&*view, self.ids.clone(), limits),
         }
     }
 
     /// How many of `located` are read in a step of about `step` bytes, and in how many separate reads.
-    fn count_to_read(&self, located: &[BatchSource], step: u64, reads_max: usize) -> (usize, usize) {
-        let (mut bytes, mut begin, mut reads, mut last) = (0, self.begin, 0, None::<ValuePlace>);
+    fn count_to_read(&self, located: &[BatchSource], step: u64) -> (usize, usize) {
+        let (mut bytes, mut reads, mut last) = (0, 0, None::<ValuePlace>);
         for (index, next) in located.iter().enumerate() {
-            let is_near = |(last, next): (ValuePlace, ValuePlace)| {
-                last.file == next.file && (last.end()..=last.end() + GAP_MAX).contains(&next.at)
-            };
-            let needed = usize::from(next.place().is_some() && !last.zip(next.place()).is_some_and(is_near));
-            let is_full = bytes >= step || reads + needed > reads_max;
-            if bytes > 0 && (is_full || self.may_end(self.bytes + bytes, begin, next)) {
+            let is_apart = |place| !last.is_some_and(|last| is_near(&last, &place, GAP_MAX));
+            let needed = usize::from(next.place().is_some_and(is_apart));
+            let is_full = bytes >= step || reads + needed > STEP_READS_MAX;
+            if bytes > 0 && (is_full || self.may_end(self.bytes + bytes, next)) {
                 return (index, reads);
             }
-            (bytes, reads) = (bytes + next.bytes(), reads + needed);
-            (begin, last) = (begin.or(next.place()), next.place());
+            (bytes, reads, last) = (bytes + next.bytes(), reads + needed, next.place());
         }
         (located.len(), reads)
     }
 
-    /// True if a fetch that has `bytes` bytes from `begin` on had better end before `next`.
-    fn may_end(&self, bytes: u64, begin: Option<ValuePlace>, next: &BatchSource) -> bool {
-        let Some(fetch) = self.fetch else { return false };
-        match (wanted(next), begin) {
-            // The next fetch would read the same block again. A short response pays off if that fetch holds the block.
-            (Some(WantedPlace { layout: Layout::Sorted, .. }), _) => {
-                bytes + next.bytes() > fetch.bytes && (2 * bytes >= fetch.bytes || next.bytes() <= fetch.bytes)
-            }
-            (Some(WantedPlace { place, .. }), Some(begin)) if bytes >= STEP_BYTES_MIN => {
-                let file_bytes = self.store.options.value_file_bytes_max;
-                let position = |place: &ValuePlace| u64::from(place.file) * file_bytes + place.at;
-                let span = position(&place).abs_diff(position(&begin));
-                span > READ_SPAN_MAX && bytes * PAGE_SHARE > span
-            }
-            _ => false,
-        }
+    /// True if a fetch that has `bytes` bytes had better end before `next`, which the next fetch would read again. A
+    /// short response pays off if that fetch holds the block.
+    fn may_end(&self, bytes: u64, next: &BatchSource) -> bool {
+        self.fetch.filter(|_| is_sorted(next)).is_some_and(|fetch| {
+            bytes + next.bytes() > fetch.bytes && (2 * bytes >= fetch.bytes || next.bytes() <= fetch.bytes)
+        })
     }
 
     fn read(&self, now: &[BatchSource], later: &[BatchSource]) -> Result<Vec<Option<Bytes>>, StorageFailure> {
-        let now: Vec<_> = now.iter().filter_map(wanted).collect();
-        let later = later.iter().map_while(wanted).take_while(|next| next.layout == Layout::Sorted);
-        let later: Vec<_> = later.map(|next| next.place).collect();
-        let Store { reader, files, values, .. } = self.store;
-        reader.read((files, values.end()), &now, &later).map_err(io_failed("read a batch"))
+        let mut places: Vec<_> = now.iter().filter_map(BatchSource::place).collect();
+        let count = places.len();
+        places.extend(later.iter().take_while(|next| is_sorted(next)).filter_map(BatchSource::place));
+        let files = &self.store.files;
+        let read = reads::prefetch(files, &places).and_then(|()| reads::read(files, &places[..count]));
+        read.map_err(io_failed("read a batch"))
     }
 
     /// Visits the batches of what was read. Returns whether to go on.
@@ -244,13 +210,7 @@ impl BatchRead<'_, '_> {
     }
 }
 
-/// `None` for a batch that lies in its row.
-fn wanted(located: &BatchSource) -> Option<WantedPlace> {
-    let place = located.place()?;
-    let layout = match located {
-        BatchSource::Block(_) if place.file & SEALED != 0 || place.length >= SORTED_BYTES_MIN => Layout::Sorted,
-        BatchSource::Block(_) if place.length >= DIRECT_BYTES_MIN => Layout::InterleavedOld,
-        _ => Layout::Interleaved,
-    };
-    Some(WantedPlace { place, layout })
+/// True for a block that more of its log is likely to follow.
+fn is_sorted(located: &BatchSource) -> bool {
+    matches!(located, BatchSource::Block(it) if it.place.file & SEALED != 0 || it.place.length >= SORTED_BYTES_MIN)
 }

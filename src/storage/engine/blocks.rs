@@ -24,8 +24,8 @@ const ROW_BYTES: usize = 1 + 3 * 8 + ValuePlace::BYTES + 4 + 8;
 const FRAME_BYTES: usize = 16;
 const LENGTH_END: usize = 12;
 
-/// The size that a block of several batches does not exceed. Eight of them fit into one huge page wherever they begin,
-/// and a fetch that ends in the middle of one reads little in vain.
+/// The size that a block of several batches does not exceed. Four of them fit into the 1 MiB that consumers ask of a
+/// partition, and a fetch that ends in the middle of one reads little in vain.
 pub(super) const BLOCK_BYTES_MAX: u64 = 255 << 10;
 
 /// A block, as its row describes it.
@@ -88,16 +88,16 @@ impl SealedBlock {
 
     /// As [`SealedBlock::batches`], without the exception for a block of one batch.
     pub(super) fn framed_batches(&self, bytes: &[u8]) -> Option<Vec<(BatchId, Range<usize>)>> {
-        let (mut batches, mut at, mut frames) = (Vec::new(), 0, 0);
+        let (mut batches, mut at, mut frames) = (Vec::new(), 0, Vec::new());
         while at < bytes.len() {
             let mut frame = bytes.get(at..at + FRAME_BYTES)?;
-            frames = crc32c::crc32c_append(frames, frame);
+            frames.extend_from_slice(frame);
             let id = id_in(log_of_id(self.first), frame.get_u64());
             let end = at + LENGTH_END + frame.get_u32() as usize;
             batches.push((id, at..end));
             at = end;
         }
-        (at == bytes.len() && frames == self.frames).then_some(batches)
+        (at == bytes.len() && ottla_records::checksum::of(&frames) == self.frames).then_some(batches)
     }
 
     pub(super) fn put(&self) -> Op {

@@ -137,9 +137,9 @@ impl Engine {
         Ok(unsealed.into_values().rev().chain(order.iter().filter_map(|file| sealed.remove(file))).collect())
     }
 
-    /// Drops cached bytes, which a faulty read may have put there.
-    pub(crate) fn forget_cached(&self) {
-        self.0.store.reader.empty_cache();
+    /// Has every block verified again before it is sent.
+    pub(crate) fn forget_verifications(&self) {
+        *self.0.store.verifications.lock() = Default::default();
     }
 
     /// One step of the scrubber. Returns the bytes that it has read, and whether a pass is complete. Blocking.

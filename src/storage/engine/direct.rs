@@ -5,7 +5,6 @@
 //! handles that alignment. On a file system without direct I/O the same calls go through the page cache.
 
 use std::io;
-use std::ops::Range;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -139,26 +138,17 @@ impl Appender {
 /// The bytes `at..at + length` of `file`.
 pub(super) fn read_exact(file: &dyn DiskFile, at: u64, length: usize) -> io::Result<Bytes> {
     let before = (at - block_start(at)) as usize;
-    let mut buffer = Aligned::zeroed((before + length).next_multiple_of(BLOCK));
-    let range = read_range(file, &mut buffer, at, length)?;
-    Ok(Bytes::from_owner(buffer).slice(range))
-}
-
-/// Reads the bytes `at..at + length` of `file`, in whole blocks; returns where in `buffer` they are.
-fn read_range(file: &dyn DiskFile, buffer: &mut Aligned, at: u64, length: usize) -> io::Result<Range<usize>> {
-    let start = block_start(at);
-    let before = (at - start) as usize;
     let end = before + length;
-    if file.read(&mut buffer.as_mut_slice()[..end.next_multiple_of(BLOCK)], start)? < end {
+    let mut buffer = Aligned::zeroed(end.next_multiple_of(BLOCK));
+    if file.read(buffer.as_mut_slice(), block_start(at))? < end {
         return Err(io::ErrorKind::UnexpectedEof.into());
     }
-    Ok(before..end)
+    Ok(Bytes::from_owner(buffer).slice(before..end))
 }
 
 /// A pool of buffers of one size. A buffer returns to it when its last reader is done, so resident memory is reused.
 pub(super) struct Pool {
     length: usize,
-    kept_max: usize,
     kept: Mutex<Vec<Aligned>>,
 }
 
@@ -168,9 +158,9 @@ struct Pooled {
 }
 
 impl Pool {
-    /// Buffers of `length` bytes, of which at most `kept_max` are kept while they are not in use.
-    pub(super) fn new(length: usize, kept_max: usize) -> Arc<Pool> {
-        Arc::new(Pool { length, kept_max, kept: Mutex::new(Vec::new()) })
+    /// Buffers of `length` bytes.
+    pub(super) fn new(length: usize) -> Arc<Pool> {
+        Arc::new(Pool { length, kept: Mutex::new(Vec::new()) })
     }
 
     /// A buffer, which may still hold old contents.
@@ -182,14 +172,6 @@ impl Pool {
     /// Frees the buffers that are not in use.
     pub(super) fn clear(&self) {
         self.kept.lock().clear();
-    }
-
-    /// Reads the bytes `at..at + length` of `file`. They must fit into a buffer with one [`BLOCK`] to spare on each
-    /// side.
-    pub(super) fn read_exact(self: &Arc<Pool>, file: &dyn DiskFile, at: u64, length: usize) -> io::Result<Bytes> {
-        let mut pooled = Pooled { buffer: None, pool: self.clone() };
-        let range = read_range(file, pooled.buffer.insert(self.take()), at, length)?;
-        Ok(Bytes::from_owner(pooled).slice(range))
     }
 
     /// The number of buffers in use. Each holds one reference to the pool, as does the pool's single owner.
@@ -211,10 +193,7 @@ impl AsRef<[u8]> for Pooled {
 
 impl Drop for Pooled {
     fn drop(&mut self) {
-        let mut kept = self.pool.kept.lock();
-        if kept.len() < self.pool.kept_max {
-            kept.extend(self.buffer.take());
-        }
+        self.pool.kept.lock().extend(self.buffer.take());
     }
 }
 
@@ -240,14 +219,12 @@ mod tests {
 
     #[test]
     fn a_buffer_comes_back_when_its_last_bytes_are_dropped() {
-        let pool = Pool::new(2 * BLOCK, 1);
+        let pool = Pool::new(2 * BLOCK);
         let shared = pool.share(pool.take());
         let part = shared.slice(1..2);
         drop(shared);
         assert_eq!(pool.kept.lock().len(), 0);
         drop(part);
         assert_eq!(pool.kept.lock().len(), 1);
-        drop((pool.share(Aligned::zeroed(2 * BLOCK)), pool.share(Aligned::zeroed(2 * BLOCK))));
-        assert_eq!(pool.kept.lock().len(), 1, "no more than it may keep");
     }
 }

@@ -45,6 +45,11 @@ pub(super) trait DiskFile: Send + Sync {
         Ok(false)
     }
 
+    /// `None` on a simulated disk.
+    fn kernel_file(&self) -> Option<&File> {
+        None
+    }
+
     /// Evicts the file from the page cache.
     fn forget_cached(&self) -> io::Result<()> {
         Ok(())
@@ -132,6 +137,10 @@ impl DiskFile for File {
 
     fn is_linked(&self) -> io::Result<bool> {
         Ok(self.metadata()?.nlink() > 1)
+    }
+
+    fn kernel_file(&self) -> Option<&File> {
+        Some(self)
     }
 
     fn forget_cached(&self) -> io::Result<()> {

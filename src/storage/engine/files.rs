@@ -1,15 +1,19 @@
 //! The value files and sealed files of a data directory, as readers open them and as the upkeep removes them.
 //!
-//! Invariants: files are opened on demand, and at most [`OPEN_MAX`] stay open. A reader that has a file keeps its
-//! bytes: only a file without readers is truncated or overwritten.
+//! Invariants: files are opened on demand, and at most [`OPEN_MAX`] stay open unused. A reader that has a file keeps
+//! its bytes: only a file without readers is truncated or overwritten. A file that was sent from is never overwritten,
+//! because a socket may hold its pages long after the last reader.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::{Mutex, MutexGuard};
+use tokio::time::Instant;
 
+use super::cached_file::CachedFile;
 use super::damaged_files::DamagedFiles;
 use super::disk::{Disk, DiskFile, OpenMode, unless_missing};
 use super::io_budget::IoClass;
@@ -26,9 +30,16 @@ const OPEN_MAX: usize = 128;
 #[derive(Default)]
 struct OpenFiles {
     /// Each with the value of `uses` at its last use.
-    files: BTreeMap<FileNumber, (Arc<dyn DiskFile>, u64)>,
+    files: BTreeMap<FileNumber, (Arc<CachedFile>, u64)>,
     uses: u64,
+    /// `uses` at the last call of [`DataFiles::close_idle`].
+    uses_seen: u64,
     removals: u64,
+    /// The value files that were sent from, and the newest one that an earlier process may have sent from.
+    sent: BTreeSet<FileNumber>,
+    inherited: FileNumber,
+    /// Deleted files that responses still use, each with the time of its deletion.
+    deleted: Vec<(Arc<CachedFile>, Instant)>,
 }
 
 /// The files below one folder `records`.
@@ -44,16 +55,27 @@ pub(super) struct DataFiles {
 }
 
 impl DataFiles {
+    /// `inherited` is the newest value file that exists.
     pub(super) fn new(
-        env: &Env,
         disk: Arc<dyn Disk>,
         folder: &Path,
         direct: bool,
         scheduler: IoScheduler,
+        inherited: FileNumber,
     ) -> DataFiles {
-        let ((open, names), scheduler) = (Default::default(), Arc::new(scheduler));
-        let watch = Arc::new(ReadWatch { pending: IoWatch::new(env), damage: DamagedFiles::new(folder), scheduler });
-        DataFiles { env: env.clone(), disk, folder: folder.to_owned(), direct, open, names, watch }
+        let env = scheduler.env.clone();
+        let watch = Arc::new(ReadWatch {
+            pending: IoWatch::new(&env),
+            damage: DamagedFiles::new(folder),
+            scheduler: Arc::new(scheduler),
+            senders: Arc::default(),
+        });
+        let open = Mutex::new(OpenFiles { inherited, ..OpenFiles::default() });
+        DataFiles { env, disk, folder: folder.to_owned(), direct, open, names: Mutex::default(), watch }
+    }
+
+    pub(super) fn watch(&self) -> &Arc<ReadWatch> {
+        &self.watch
     }
 
     pub(super) fn env(&self) -> &Env {
@@ -84,12 +106,12 @@ impl DataFiles {
     /// Opens a file for reads in whole blocks. Unlike one from [`DataFiles::get`], it may be truncated or overwritten
     /// once it is dead.
     pub(super) fn open_directly(&self, number: FileNumber) -> io::Result<Arc<dyn DiskFile>> {
-        self.open_watched(number, OpenMode::Read(self.direct))
+        Ok(Arc::new(self.open_watched(number, OpenMode::Read(self.direct))?))
     }
 
-    pub(super) fn open_watched(&self, number: FileNumber, mode: OpenMode) -> io::Result<Arc<dyn DiskFile>> {
+    pub(super) fn open_watched(&self, number: FileNumber, mode: OpenMode) -> io::Result<WatchedFile> {
         let file = self.watch.run(number, || self.disk.open(&self.path(number), mode))?;
-        Ok(Arc::new(WatchedFile { number, file, watch: self.watch.clone() }))
+        Ok(WatchedFile { number, file, watch: self.watch.clone() })
     }
 
     pub(super) fn folder(&self) -> &Path {
@@ -105,7 +127,7 @@ impl DataFiles {
     }
 
     /// A file for a reader; `None` if it does not exist.
-    pub(super) fn get(&self, number: FileNumber) -> io::Result<Option<Arc<dyn DiskFile>>> {
+    pub(super) fn get(&self, number: FileNumber) -> io::Result<Option<Arc<CachedFile>>> {
         loop {
             let removals = {
                 let open = &mut *self.open.lock();
@@ -116,7 +138,8 @@ impl DataFiles {
                 }
                 open.removals
             };
-            let Some(file) = unless_missing(self.open_directly(number))? else { return Ok(None) };
+            let Some(file) = unless_missing(self.open_watched(number, OpenMode::Cached))? else { return Ok(None) };
+            let file = Arc::new(CachedFile::new(file)?);
             let open = &mut *self.open.lock();
             // The file may be the one that was removed meanwhile.
             if open.removals == removals {
@@ -126,9 +149,37 @@ impl DataFiles {
         }
     }
 
-    /// Closes the files that no reader has.
-    pub(super) fn close_unused(&self) {
-        self.open.lock().close_unused(0);
+    /// As [`DataFiles::get`], for a reader that sends ranges of the file; `None` if it must copy them.
+    pub(super) fn get_for_sending(&self, number: FileNumber) -> Option<Arc<CachedFile>> {
+        let file = self.get(number).ok()?.filter(|file| file.can_send() && !self.damage().contains(number))?;
+        if number & SEALED == 0 {
+            let open = &mut *self.open.lock();
+            open.sent.extend(open.files.contains_key(&number).then_some(number));
+            open.sent.get(&number)?;
+        }
+        Some(file)
+    }
+
+    /// A number that changes whenever a file is read.
+    pub(super) fn uses(&self) -> u64 {
+        self.open.lock().uses
+    }
+
+    /// Closes the files that no reader has, if none was read since the last call.
+    pub(super) fn close_idle(&self) {
+        let open = &mut *self.open.lock();
+        if std::mem::replace(&mut open.uses_seen, open.uses) == open.uses {
+            open.close_unused(0);
+        }
+    }
+
+    /// Closes the deleted files that responses no longer use, or have used for `grace`. Those responses then look for
+    /// their batches in other files, and close their connections if the batches are gone. Blocking.
+    pub(super) fn close_deleted(&self, grace: Duration) {
+        let now = self.env.now();
+        let is_due = |(file, at): &mut (Arc<CachedFile>, Instant)| !is_used(file) || now >= *at + grace;
+        let closed: Vec<_> = self.open.lock().deleted.extract_if(.., is_due).collect();
+        drop(closed);
     }
 
     /// No file is added or removed while the result is held.
@@ -136,9 +187,9 @@ impl DataFiles {
         self.names.lock()
     }
 
-    /// Creates the draft of a sealed file.
+    /// Creates the draft of a sealed file. It is written through the page cache, where its readers find it.
     pub(super) fn draft(&self, number: FileNumber, class: IoClass) -> io::Result<Arc<dyn DiskFile>> {
-        let file = self.disk.open(&self.path_as(number, DRAFT), OpenMode::Write(self.direct))?;
+        let file = self.disk.open(&self.path_as(number, DRAFT), OpenMode::Write(false))?;
         file.set_length(0)?;
         Ok(Arc::new(ScheduledFile { file, scheduler: self.watch.scheduler.clone(), class }))
     }
@@ -159,21 +210,24 @@ impl DataFiles {
             let _changing = self.hold();
             unless_missing(self.disk.rename(&path, &removed))?
         };
-        let shared = {
+        let (shared, was_sent) = {
             let mut open = self.open.lock();
             open.removals += 1;
-            open.files.remove(&number)
+            (open.files.remove(&number), open.sent.remove(&number) || number <= open.inherited)
         };
+        let used = shared.map(|(file, _)| file).filter(is_used);
+        let is_read = used.is_some();
+        self.open.lock().deleted.extend(used.map(|file| (file, self.env.now())));
         // The sectors of a damaged file are not used again.
-        let as_spare = as_spare && !self.damage().contains(number);
+        let as_spare = as_spare && !was_sent && !self.damage().contains(number);
         self.damage().forget(number);
         if renamed.is_none() && number & SEALED == 0 {
             // An earlier call has removed it, and it may be a spare by now.
             return Ok(false);
         }
-        let is_read = shared.is_some_and(|(file, _)| Arc::strong_count(&file) > 1);
         let Some(file) = unless_missing(self.disk.open(&removed, OpenMode::Read(false)))? else { return Ok(false) };
         if as_spare && !is_read && !file.is_linked()? {
+            file.forget_cached()?;
             return self.disk.sync_folder(&folder).map(|()| true);
         }
         self.delete(&removed, &folder, is_read).map(|()| false)
@@ -206,11 +260,16 @@ impl DataFiles {
     }
 }
 
+/// True if a reader has the file, or a response has a range of it.
+fn is_used(file: &Arc<CachedFile>) -> bool {
+    Arc::strong_count(file) > 1 || Arc::weak_count(file) > 0
+}
+
 impl OpenFiles {
     /// Closes the files that were used least recently and have no reader, until at most `count` are open.
     fn close_unused(&mut self, count: usize) {
         while self.files.len() > count {
-            let unused = self.files.iter().filter(|(_, (file, _))| Arc::strong_count(file) == 1);
+            let unused = self.files.iter().filter(|(_, (file, _))| !is_used(file));
             let Some(oldest) = unused.min_by_key(|(_, (_, used))| *used).map(|(number, _)| *number) else { return };
             self.files.remove(&oldest);
         }

@@ -30,7 +30,6 @@ use super::write::StorageFailure;
 use super::{audit, catalog, rocks_files};
 use crate::findings::{Finding, Severity};
 use crate::keys::{self, Family, Key};
-use ottla_base::ids::WallMillis;
 
 /// The rows of one family that recovery would change: the new value, or `None` for a deletion.
 type Changes = BTreeMap<Vec<u8>, Option<Vec<u8>>>;
@@ -154,6 +153,8 @@ impl Frozen {
         for number in sealed {
             // The audit has reported a file that is missing.
             let (Ok(file), path) = (self.file(number), path_of(&self.folder, number)) else { continue };
+            // The device is what is examined. If the pages stay, they are examined instead.
+            let _ = file.forget_cached();
             match examine_sealed(&*file, number, &|bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed)) {
                 Ok(wrong) => {
                     findings.extend(wrong.into_iter().map(|(at, what)| Finding::damage(&path, Some(at), what)))
@@ -240,7 +241,7 @@ impl Frozen {
         if family != Family::Batches {
             return self.visit(family, range, &mut |key, value| visit(Row { key, value }));
         }
-        let limits = PlanLimits { row_bytes: 4 << 20, block_bytes: 16 << 20, ahead_bytes: 0, since: WallMillis::MIN };
+        let limits = PlanLimits { block_bytes: 16 << 20, ..PlanLimits::of(4 << 20) };
         let (mut ids, mut encoded) = (id_of(range.0.as_slice())..id_of(range.1.as_slice()), Vec::new());
         while !ids.is_empty() {
             let next = plan(self, ids.clone(), limits)?;

@@ -101,7 +101,10 @@ pub(super) type VisitGroup<'a> = dyn FnMut(&ValueGroup, &[u8]) -> io::Result<()>
 impl StoredFile {
     pub(super) fn open(disk: &dyn Disk, folder: &Path, number: FileNumber) -> io::Result<StoredFile> {
         let path = value_format::path_in(folder, number, VALUES);
-        StoredFile::over(disk.open(&path, OpenMode::Cached)?, path, number)
+        let file = disk.open(&path, OpenMode::Cached)?;
+        // Readers may have cached it, but the device is what is examined.
+        file.forget_cached()?;
+        StoredFile::over(file, path, number)
     }
 
     /// `file` must allow reads at any position.

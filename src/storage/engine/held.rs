@@ -61,7 +61,7 @@ impl HeldValues {
         let page_bytes = (file_bytes as usize / 16).clamp(1, LARGE_PAGE);
         let state = Mutex::new(HeldFiles { limits, ..HeldFiles::default() });
         let first_held_at = file_bytes / FIRST_HELD_SHARE;
-        HeldValues { page_bytes, first_held_at, pool: Pool::new(page_bytes, usize::MAX), state }
+        HeldValues { page_bytes, first_held_at, pool: Pool::new(page_bytes), state }
     }
 
     /// Copies the values of the commit at `position`. Returns true if its file should be closed.

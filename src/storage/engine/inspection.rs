@@ -18,11 +18,9 @@ use super::plan::{self, BatchSource, PlanLimits};
 use super::store::Store;
 use super::value_format::{FileNumber, ValuePlace};
 use super::write::{StorageFailure, io_failed};
-use ottla_base::ids::WallMillis;
 
 /// The bytes that one plan covers.
-const STEP: PlanLimits =
-    PlanLimits { row_bytes: 1 << 20, block_bytes: 1 << 20, ahead_bytes: 0, since: WallMillis::MIN };
+const STEP: PlanLimits = PlanLimits::of(1 << 20);
 
 /// What is stored from one key on.
 #[derive(Clone, Debug)]
@@ -114,7 +112,12 @@ impl Inspector<'_> {
         let mut read = || -> io::Result<Bytes> {
             let file = match self.open.take().filter(|(number, _)| *number == place.file) {
                 Some((_, file)) => file,
-                None => self.store.files.open_directly(place.file)?,
+                None => {
+                    let file = self.store.files.open_directly(place.file)?;
+                    // A faulty read may have left wrong bytes in the page cache.
+                    file.forget_cached()?;
+                    file
+                }
             };
             direct::read_exact(&*self.open.insert((place.file, file)).1, place.at, place.length as usize)
         };

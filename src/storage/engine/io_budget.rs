@@ -1,8 +1,9 @@
 //! How much of a disk is left beside its producers, and who gets it. Pure: time is an argument.
 //!
-//! Commits are never delayed. All other I/O shares one rate limit, which falls while most commits take much longer than
-//! they recently could, and rises again when they do not. Classes take from it in the order of their priority. Commits
-//! can also be slow for other reasons, such as a busy CPU, so a latency that the limit does not lower is accepted.
+//! Commits and consumers are never delayed. Background I/O has one rate limit, which falls while most commits take much
+//! longer than they recently could, and rises again when they do not. Classes take from it in the order of their
+//! priority. Commits can also be slow for other reasons, such as a busy CPU, so a latency that the limit does not lower
+//! is accepted.
 //!
 //! Invariants: without producers nothing is limited. Every class keeps a minimum rate.
 
@@ -48,7 +49,7 @@ const FULL_COMMIT_BYTES: u64 = 256 << 10;
 pub enum IoClass {
     /// In-sync replication, repairs and lookups. Like commits, they never wait.
     Immediate,
-    /// Fetches of consumers, and of replicas that are not in sync.
+    /// Fetches of consumers, and of replicas that are not in sync. They never wait, but leave less to the others.
     Consumer,
     /// Work that frees space or must complete: rewriting files, compaction, erasure, uploads and moves.
     Reclaim,
@@ -107,6 +108,8 @@ pub(super) struct IoBudget {
     base: [Duration; 2],
     period_begun: Instant,
     last_commit: Option<Instant>,
+    /// When producers last wrote more than a trickle.
+    pub last_burst: Option<Instant>,
     load: DiskLoad,
     /// The rates of the last interval.
     used: PerClass<f64>,
@@ -128,6 +131,7 @@ impl IoBudget {
             base: [Duration::MAX; 2],
             period_begun: now,
             last_commit: None,
+            last_burst: None,
             load: DiskLoad::default(),
             used: [0.0; 4],
             limit: None,
@@ -148,6 +152,9 @@ impl IoBudget {
         interval.busy += taken;
         interval.latency += latency;
         interval.written += bytes;
+        if interval.written as f64 >= HARMLESS_RATE * INTERVAL.as_secs_f64() {
+            self.last_burst = Some(now);
+        }
         self.last_commit = Some(now);
         self.reclaim_patience = self.reclaim_patience.map(|left| left.saturating_sub(bytes));
         self.advance(now);
@@ -168,14 +175,9 @@ impl IoBudget {
 
     /// The size into which large operations are split, so that commits do not queue behind them.
     pub(super) fn slice_bytes(&self, now: Instant, class: IoClass) -> Option<usize> {
-        // On a quick disk, slices cost more CPU time than they are worth to busy producers, or beside consumers.
-        let is_cheap = class != IoClass::Consumer && self.load.write_rate < HARMLESS_RATE;
-        let is_split = is_cheap || self.limit.is_some() || self.base_latency() >= SLOW_DISK;
-        (is_split && self.has_producers(now)).then_some(SLICE_BYTES)
-    }
-
-    pub(super) fn is_limiting(&self, now: Instant) -> bool {
-        self.has_producers(now) && self.limit.is_some()
+        // On a quick disk, slices cost more CPU time than they are worth to busy producers.
+        let is_split = self.load.write_rate < HARMLESS_RATE || self.limit.is_some() || self.base_latency() >= SLOW_DISK;
+        (is_split && class != IoClass::Consumer && self.has_producers(now)).then_some(SLICE_BYTES)
     }
 
     pub(super) fn load(&mut self, now: Instant) -> DiskLoad {
@@ -192,16 +194,14 @@ impl IoBudget {
     }
 
     fn rate_of(&self, class: IoClass) -> Option<f64> {
-        let consumers_min = (self.load.write_rate / 4.0).max(8.0 * MB);
         let above: f64 = self.used[IoClass::Consumer as usize..(class as usize).max(1)].iter().sum();
         let left = self.limit.map(|(limit, _)| limit - above);
         // A steady stream disturbs producers less than bursts, also where the disk could take them.
         let steady = (4.0 * self.load.write_rate).max(128.0 * MB);
         let behind_min = if self.reclaim_patience == Some(0) { 2.0 * self.load.write_rate } else { 0.0 };
-        let reclaim_min = behind_min.max(consumers_min / 2.0);
+        let reclaim_min = behind_min.max(self.load.write_rate / 8.0).max(HARMLESS_RATE);
         match class {
-            IoClass::Immediate => None,
-            IoClass::Consumer => left.map(|left| left.max(consumers_min)),
+            IoClass::Immediate | IoClass::Consumer => None,
             IoClass::Reclaim => Some(left.unwrap_or(f64::MAX).clamp(reclaim_min, 2.0 * steady)),
             IoClass::Optional => Some(left.unwrap_or(f64::MAX).clamp(MB, steady)),
         }

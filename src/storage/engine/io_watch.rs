@@ -27,6 +27,10 @@ impl IoWatch {
         IoWatch { env: env.clone(), begun: Mutex::default(), is_stalled: AtomicBool::new(false) }
     }
 
+    pub(super) fn env(&self) -> &Env {
+        &self.env
+    }
+
     pub(super) fn begin(&self) -> PendingIo<'_> {
         let begun = self.env.now();
         self.begun.lock().push(begun);

@@ -24,10 +24,10 @@ mod batch_rows;
 mod block_rows;
 mod blocking;
 mod blocks;
+mod cached_file;
 mod capacity;
 mod care;
 mod catalog;
-mod checked;
 mod commit_delay;
 mod commit_pace;
 mod cuts;
@@ -48,7 +48,7 @@ mod memory_rows;
 mod options;
 mod pending;
 mod plan;
-mod read_cache;
+mod range_reads;
 mod reads;
 mod reindexing;
 mod rocks;
@@ -56,7 +56,6 @@ mod rocks_files;
 mod row_changes;
 mod rows;
 mod salvaging;
-mod scattered;
 mod scheduler;
 mod scrubbing;
 mod sealed_file;
@@ -65,6 +64,7 @@ mod store;
 mod upkeep;
 mod value_format;
 mod values;
+mod verifications;
 mod volume;
 mod watched_file;
 mod write;
@@ -95,8 +95,9 @@ use scrubbing::Scrubber;
 use store::{Medium, Store};
 use upkeep::purging::Purge;
 use upkeep::schedule::Upkeep;
-use upkeep::work::Work;
+use upkeep::work::{BURST_END, Work};
 use value_format::{SEALED_FOLDER, VALUES_FOLDER};
+use verifications::VALID_MAX;
 use writers::LaneTask;
 
 pub use damaged_files::DamageCounts;
@@ -108,6 +109,8 @@ pub use memory::{DiskFaults, MemoryDisk};
 #[doc(hidden)]
 pub use options::Arrangement;
 pub use options::{EngineOptions, VALUE_FILE_BYTES_MAX};
+pub(crate) use range_reads::RangeRead;
+pub use range_reads::{SummarizedRange, VerificationRules};
 pub(crate) use salvaging::is_damage;
 pub use small_store::SmallStore;
 pub use upkeep::rules::{Lifetime, Lifetimes, StorageFigures, UpkeepRules};
@@ -241,10 +244,14 @@ impl Engine {
         self.0.lane.commits()
     }
 
-    /// Adapts the read cache to idle memory. Call it every second. `allowed` maps a cache's current size in bytes to
-    /// the size that it may have.
-    pub fn fit_cache(&self, allowed: &dyn Fn(usize) -> usize) {
-        self.0.store.reader.fit_cache(&self.0.store.files, allowed);
+    /// Closes the files, and frees the memory, that readers no longer need. Call it every second. Blocking. The
+    /// argument has no effect.
+    pub fn fit_cache(&self, _allowed: &dyn Fn(usize) -> usize) {
+        let Store { files, verifications, is_space_wanted, .. } = &*self.0.store;
+        let is_short = [&files.scheduler().is_short_of_space, is_space_wanted].map(|it| it.load(Ordering::Relaxed));
+        files.close_deleted(if is_short.contains(&true) || self.is_full() { Duration::ZERO } else { VALID_MAX });
+        files.close_idle();
+        verifications.lock().expire(self.0.env.now());
     }
 
     /// The value of one row, or one batch.
@@ -282,9 +289,8 @@ impl Engine {
 
     /// Visits batches in order, from the last one with `range.0 ≤ key ≤ at` (from `at` if there is none) to `range.1`.
     /// Stops when `visit` returns false. After a batch at or behind `at` it may also stop where the next read had
-    /// better begin: before a block that does not fit into `bytes`, before a batch that is far from the first on
-    /// disk, or after many or slow reads. Returns how many bytes have been written since the first batch; for a sealed
-    /// one, the largest number.
+    /// better begin: before a block that does not fit into `bytes`, or after many or slow reads. Returns how many bytes
+    /// have been written since the first batch; for a sealed one, the largest number.
     pub fn batches_from_floor(
         &self,
         (from, to): (Key, Key),
@@ -296,9 +302,14 @@ impl Engine {
         batch_reads::fetch(&self.0.store, ids, (id_of(at.as_slice()), bytes as u64), visit)
     }
 
-    /// True if `is_whole` accepts a batch that was read. A cached batch that several consumers read is checked once.
+    /// See [`RangeRead::run`].
+    pub(crate) fn verified_ranges(&self, read: &RangeRead) -> Option<Vec<SummarizedRange>> {
+        self.0.has_threads.then(|| read.run(&self.0.store))?
+    }
+
+    /// True if `is_whole` accepts a batch that was read.
     pub fn check_read(&self, batch: &[u8], is_whole: impl FnOnce(&[u8]) -> bool) -> bool {
-        self.0.store.reader.check(batch, is_whole)
+        is_whole(batch)
     }
 
     /// Seals and reclaims what is due, off the async workers. Call it every second, and at once if it returns true. It
@@ -357,7 +368,8 @@ impl Engine {
             self.failure().or_else(|| self.is_closed().then(|| StorageFailure("closed".into()))).map_or(Ok(()), Err)?;
             self.0.env.sleep(PURGE_POLL).await;
         }
-        self.0.store.reader.empty_cache();
+        let store = self.0.store.clone();
+        self.0.env.priority_blocking(move || store.files.close_deleted(Duration::ZERO)).await;
         Ok(())
     }
 
@@ -368,16 +380,7 @@ impl Engine {
         let counted = *self.0.figures.lock();
         // A cut is work that the next run begins with.
         let is_running = counted.is_running || !store.cuts.lock().is_empty();
-        let read_cache_bytes = store.reader.cache_bytes() as u64;
-        StorageFigures {
-            read_cache_bytes,
-            appended_bytes,
-            value_log_bytes,
-            index_bytes,
-            unsealed_bytes,
-            is_running,
-            ..counted
-        }
+        StorageFigures { appended_bytes, value_log_bytes, index_bytes, unsealed_bytes, is_running, ..counted }
     }
 
     /// What differs between the counts of the engine and a full pass over its rows. Blocking.
@@ -427,9 +430,16 @@ pub struct LayoutFigures {
 }
 
 impl EngineLayout<'_> {
-    /// Waits until a value file has been closed that can be sealed at once.
+    /// Waits until a value file has been closed that can be sealed at once, or a burst of writes has ended.
     pub async fn sealing_due(self) {
-        self.0.0.store.rolled.notified().await;
+        let EngineState { env, store, .. } = &*self.0.0;
+        let left = || (store.files.scheduler().last_burst()? + BURST_END).checked_duration_since(env.now());
+        if left().is_none() {
+            return store.rolled.notified().await;
+        }
+        while let Some(left) = left()
+            && env.timeout(left, store.rolled.notified()).await.is_none()
+        {}
     }
 
     /// True if sealing has missed the rows of storage format 4: packed ones, or the mark of an unsorted file.

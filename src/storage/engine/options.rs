@@ -8,11 +8,11 @@ pub struct EngineOptions {
     /// The size at which a value file is closed, which is the unit in which disk space is reclaimed. It is
     /// [`VALUE_FILE_BYTES_MAX`] unless the volume is small or a test wants many files.
     pub value_file_bytes_max: u64,
-    /// Whether batches are read and written with direct I/O, bypassing the page cache (`ottla.direct.io`).
+    /// Whether the value log is written, and files are scrubbed, with direct I/O (`ottla.direct.io`).
     pub direct: bool,
     /// Overwrite dead value files, or else write zeros ahead of small writes (`ottla.log.preallocate`).
     pub preallocate: bool,
-    /// Memory for batches read from disk (`ottla.read.cache.bytes`).
+    /// Has no effect: the kernel caches what is read.
     pub read_cache_bytes: usize,
 }
 

@@ -53,10 +53,19 @@ pub(super) struct PlanLimits {
     /// Bytes of batches with rows of their own, and of blocks. The last of each goes beyond its limit.
     pub row_bytes: u64,
     pub block_bytes: u64,
+    /// The plan ends before a smaller batch with a row of its own.
+    pub row_bytes_min: u64,
     /// Bytes of further blocks, which are only a hint for reading ahead: batches between them may be missing.
     pub ahead_bytes: u64,
     /// Batches and blocks whose timestamps are known to be all lower are left out.
     pub since: WallMillis,
+}
+
+impl PlanLimits {
+    /// About `bytes` of any batches.
+    pub(super) const fn of(bytes: u64) -> PlanLimits {
+        PlanLimits { row_bytes: bytes, block_bytes: bytes, row_bytes_min: 0, ahead_bytes: 0, since: WallMillis::MIN }
+    }
 }
 
 /// The first batches of a range, in order.
@@ -88,7 +97,7 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
         (Family::Batches, (key_of(ids.start), key_of(ahead.unwrap_or(end)))),
         BatchRow::decode,
         |(id, row)| {
-            if bytes >= limits.row_bytes {
+            if bytes >= limits.row_bytes || row.bytes() < limits.row_bytes_min {
                 end = id;
                 return false;
             }
@@ -109,6 +118,28 @@ pub(super) fn plan(view: &dyn RowView, ids: Range<BatchId>, limits: PlanLimits) 
     Ok(ReadPlan { located, end })
 }
 
+/// As [`plan`], from the last batch in `ids` at or before `at`; from `at` if there is none.
+pub(super) fn plan_from_floor(
+    view: &dyn RowView,
+    ids: Range<BatchId>,
+    at: BatchId,
+    limits: PlanLimits,
+) -> Result<ReadPlan, StorageFailure> {
+    // A consumer usually continues at the start of a batch, and then needs no search backwards.
+    let ahead = plan(view, at.max(ids.start)..ids.end, limits)?;
+    let is_at_batch = ahead.located.first().map_or(ahead.end == at && at < ids.end, |first| match first {
+        BatchSource::Batch(id, _) => *id == at,
+        BatchSource::Block(block) => block.first == at && block.ids.start == at,
+    });
+    if is_at_batch {
+        return Ok(ahead);
+    }
+    match floor(view, ids.start..(at + 1).min(ids.end))? {
+        Some(floor) => plan(view, floor..ids.end, limits),
+        None => Ok(ahead),
+    }
+}
+
 /// The start of the first block that has at least `bytes` of `blocks` before it.
 fn first_beyond(blocks: &[SealedBlock], bytes: u64) -> Option<BatchId> {
     let mut before = 0;
@@ -123,7 +154,7 @@ fn first_beyond(blocks: &[SealedBlock], bytes: u64) -> Option<BatchId> {
 
 /// Where all batches of a range lie, however many plans that takes.
 pub(super) fn locate_all(view: &dyn RowView, mut ids: Range<BatchId>) -> Result<Vec<BatchSource>, StorageFailure> {
-    let limits = PlanLimits { row_bytes: u64::MAX, block_bytes: u64::MAX, ahead_bytes: 0, since: WallMillis::MIN };
+    let limits = PlanLimits::of(u64::MAX);
     let mut all = Vec::new();
     while !ids.is_empty() {
         let ReadPlan { located, end } = plan(view, ids.clone(), limits)?;

@@ -1,4 +1,4 @@
-//! The I/O scheduler of a data directory. Reads and background writes wait here for their turn ([`super::io_budget`]).
+//! The I/O scheduler of a data directory. Background reads and writes wait here for their turn ([`super::io_budget`]).
 //!
 //! Invariant: on a simulated disk nothing waits, because no thread may block there.
 
@@ -10,6 +10,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::disk::DiskFile;
 use super::io_budget::{DiskLoad, IoBudget, IoClass, PerClass};
@@ -20,7 +21,7 @@ thread_local! {
 }
 
 pub(super) struct IoScheduler {
-    env: Env,
+    pub env: Env,
     may_block: bool,
     /// The disk is nearly full, so work that frees space does not wait.
     pub is_short_of_space: AtomicBool,
@@ -76,9 +77,9 @@ impl IoScheduler {
         self.state.lock().0.load(self.env.now())
     }
 
-    /// True while reads and background writes are slowed for the producers.
-    pub(super) fn is_limiting(&self) -> bool {
-        self.state.lock().0.is_limiting(self.env.now())
+    /// See [`IoBudget::last_burst`].
+    pub(super) fn last_burst(&self) -> Option<Instant> {
+        self.state.lock().0.last_burst
     }
 
     pub(super) fn waited(&self) -> PerClass<Duration> {
@@ -93,10 +94,6 @@ impl IoScheduler {
         length: usize,
         transfer: &mut dyn FnMut(Range<usize>) -> io::Result<usize>,
     ) -> io::Result<usize> {
-        let is_urgent = class == IoClass::Reclaim && self.is_short_of_space.load(Ordering::Relaxed);
-        if class == IoClass::Immediate || is_urgent || !self.may_block {
-            return transfer(0..length);
-        }
         let mut done = 0;
         while done < length {
             let end = done + self.wait_for_turn(class, length - done);
@@ -109,7 +106,11 @@ impl IoScheduler {
     }
 
     /// Returns how many of the `wanted` bytes may be transferred now.
-    fn wait_for_turn(&self, class: IoClass, wanted: usize) -> usize {
+    pub(super) fn wait_for_turn(&self, class: IoClass, wanted: usize) -> usize {
+        let is_urgent = class == IoClass::Reclaim && self.is_short_of_space.load(Ordering::Relaxed);
+        if class == IoClass::Immediate || is_urgent || !self.may_block {
+            return wanted;
+        }
         let mut state = self.state.lock();
         let now = self.env.now();
         let bytes = state.0.slice_bytes(now, class).filter(|slice| wanted > slice * 3 / 2).unwrap_or(wanted);
@@ -131,6 +132,10 @@ impl DiskFile for ScheduledFile {
     fn write(&self, bytes: &[u8], at: u64) -> io::Result<()> {
         let mut write = |part: Range<usize>| {
             self.file.write(&bytes[part.clone()], at + part.start as u64)?;
+            // Without a sync, the kernel would write the whole file in one burst.
+            if self.scheduler.may_block {
+                self.file.sync()?;
+            }
             Ok(part.len())
         };
         self.scheduler.transfer(self.class, bytes.len(), &mut write).map(drop)

@@ -14,8 +14,10 @@ use super::blocks::SealedBlock;
 use super::direct::Appender;
 use super::disk::DiskFile;
 use super::value_format::{FILE_HEADER_BYTES, FileNumber, ValuePlace, file_header};
+use super::verifications::verbatim_summary;
 use super::volume::BLOCK;
-use ottla_records::checksum::continued_over_batch;
+use ottla_records::BatchSummary;
+use ottla_records::checksum::{self, continued_over_batch};
 
 /// `OSF1`: the first and the last bytes of a sealed file.
 const MAGIC: u32 = 0x4f53_4631;
@@ -35,13 +37,15 @@ pub(super) struct SealedWriter {
     pub blocks: Vec<SealedBlock>,
     /// The CRC-32C of each block.
     sums: Vec<u32>,
+    /// For each block that can be sent as it is stored.
+    pub summaries: Vec<Option<BatchSummary>>,
 }
 
 impl SealedWriter {
     pub(super) fn new(number: FileNumber, file: Arc<dyn DiskFile>) -> SealedWriter {
         let mut appender = Appender::default();
         appender.seek(FILE_HEADER_BYTES as u64, &file_header(MAGIC, number, 0));
-        SealedWriter { number, file, appender, blocks: Vec::new(), sums: Vec::new() }
+        SealedWriter { number, file, appender, blocks: Vec::new(), sums: Vec::new(), summaries: Vec::new() }
     }
 
     /// The size so far.
@@ -53,20 +57,30 @@ impl SealedWriter {
     /// with the CRC in the batch, so a corrupt batch that joins makes it wrong.
     pub(super) fn push(&mut self, id: BatchId, batch: &[u8], frame: BatchFrame, joins: bool) -> io::Result<()> {
         let place = self.place_of(batch);
-        match (self.blocks.last_mut(), self.sums.last_mut()) {
-            (Some(block), Some(sum)) if joins => {
+        match (self.blocks.last_mut(), self.sums.last_mut(), self.summaries.last_mut()) {
+            (Some(block), Some(sum), Some(summary)) if joins => {
                 block.push(id, place.length, frame);
                 *sum = continued_over_batch(*sum, batch);
+                *summary = summary.and_then(|before| verbatim_summary(Some(before), batch));
                 self.appender.put(&*self.file, batch)
             }
-            _ => self.push_block(&SealedBlock::of(id, place, frame), batch),
+            _ => {
+                let summary = verbatim_summary(None, batch).filter(|_| BatchFrame::of(id, batch) == Some(frame));
+                self.push_block(&SealedBlock::of(id, place, frame), batch, summary)
+            }
         }
     }
 
     /// Adds a copy of a block.
-    pub(super) fn push_block(&mut self, block: &SealedBlock, bytes: &[u8]) -> io::Result<()> {
+    pub(super) fn push_block(
+        &mut self,
+        block: &SealedBlock,
+        bytes: &[u8],
+        summary: Option<BatchSummary>,
+    ) -> io::Result<()> {
         self.blocks.push(SealedBlock { place: self.place_of(bytes), ..block.clone() });
-        self.sums.push(crc32c::crc32c(bytes));
+        self.sums.push(checksum::of(bytes));
+        self.summaries.push(summary);
         self.appender.put(&*self.file, bytes)
     }
 

@@ -27,13 +27,13 @@ use super::held::HeldValues;
 use super::io_watch::IoWatch;
 use super::options::EngineOptions;
 use super::pending::{self, NewBatchRows, PendingRows, is_append};
-use super::reads::PlaceReader;
 use super::rocks::MEMTABLE_BYTES;
 use super::row_changes::{self, RowChange};
 use super::rows::{RowStore, RowView};
 use super::scheduler::IoScheduler;
 use super::value_format::{FILE_HEADER_BYTES, Position, SEALED_FOLDER, VALUES_FOLDER};
 use super::values::{NewGroup, ValueLog};
+use super::verifications::Verifications;
 use super::write::{StorageFailure, Write, io_failed};
 use crate::keys::{self, Family};
 use ottla_base::env::Env;
@@ -68,7 +68,7 @@ pub(super) struct Store {
     pub rows: Box<dyn RowStore>,
     pub values: ValueLog,
     pub files: DataFiles,
-    pub reader: PlaceReader,
+    pub verifications: Mutex<Verifications>,
     pub cuts: Mutex<Cuts>,
     pub held: HeldValues,
     pub capacity: Mutex<SortCapacity>,
@@ -145,9 +145,9 @@ impl Store {
         Ok(Store {
             options: options.clone(),
             rows,
+            files: DataFiles::new(disk, folder, options.direct, IoScheduler::new(env, has_threads), values.end().file),
             values,
-            files: DataFiles::new(env, disk, folder, options.direct, IoScheduler::new(env, has_threads)),
-            reader: PlaceReader::new(env, options.read_cache_bytes, has_threads),
+            verifications: Mutex::default(),
             cuts: Mutex::new(cuts),
             held: HeldValues::new(file_bytes, capacity.hold_limits(0.0)),
             capacity: Mutex::new(capacity),
@@ -353,7 +353,7 @@ impl Store {
 
     /// A number that changes whenever clients write or read batches.
     pub(super) fn used_by_clients(&self) -> u64 {
-        self.appended_bytes() + self.reader.reads()
+        self.appended_bytes() + self.files.uses()
     }
 
     /// Copies everything published so far to the folder `to`.

@@ -37,9 +37,12 @@ pub(super) fn check_quota(folder: &Path) -> io::Result<()> {
 
 /// Frees the blocks of a file that was deleted on stable storage, a few at a time: discarding a whole value file at
 /// once stalls every fsync for tens of milliseconds. A file that a backup has a hard link to is left alone.
+///
+/// A socket may still hold pages of the file, and truncation inside a folio would zero them. With pages of 4 KiB, no
+/// folio crosses a multiple of [`FREED_BYTES`].
 pub(super) fn free_in_steps(env: &Env, file: &File) -> io::Result<()> {
     let metadata = file.metadata()?;
-    if metadata.nlink() > 0 || metadata.len() <= FREED_BYTES {
+    if metadata.nlink() > 0 || metadata.len() <= FREED_BYTES || rustix::param::page_size() > BLOCK {
         return Ok(());
     }
     let deadline = env.now() + FREEING_MAX;

@@ -10,12 +10,14 @@ use super::io_budget::IoClass;
 use super::io_watch::IoWatch;
 use super::scheduler::IoScheduler;
 use super::value_format::FileNumber;
+use ottla_base::env::SenderThreads;
 
-/// What observes the reads of a data directory.
+/// What observes and runs the reads of a data directory.
 pub(super) struct ReadWatch {
     pub pending: IoWatch,
     pub damage: DamagedFiles,
     pub scheduler: Arc<IoScheduler>,
+    pub senders: Arc<SenderThreads>,
 }
 
 pub(super) struct WatchedFile {

@@ -116,9 +116,8 @@ impl CopyRead {
         let (mut batches, mut bytes, mut to) = (Batches::new(), 0, from);
         while to < up_to && bytes < STEP_BYTES {
             let (home, epochs, bytes_max) = (home.clone(), epochs.clone(), STEP_BYTES - bytes);
-            let (may_have_aborted, at_least_one, is_lag, from) = (false, true, false, to);
-            let read =
-                ColdRead { home, number, id, epochs, may_have_aborted, from, up_to, bytes_max, at_least_one, is_lag };
+            let (may_have_aborted, at_least_one, from) = (false, true, to);
+            let read = ColdRead { home, number, id, epochs, may_have_aborted, from, up_to, bytes_max, at_least_one };
             let found = read.run()?;
             let Some(last) = found.last() else {
                 // Compaction left nothing here.

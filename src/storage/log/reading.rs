@@ -11,7 +11,7 @@ use bytes::Bytes;
 
 use super::home::LogHome;
 use crate::aborted::{AbortedSearch, AbortedTransaction};
-use crate::engine::{Engine, StorageFailure};
+use crate::engine::{Engine, RangeRead, StorageFailure, SummarizedRange, VerificationRules};
 use crate::envelope;
 use crate::epochs::Epochs;
 use crate::keys::{self, Family, LogNumber, RowKind};
@@ -73,8 +73,6 @@ pub struct ColdRead {
     pub(super) up_to: Offset,
     pub(super) bytes_max: usize,
     pub(super) at_least_one: bool,
-    /// The reader has fallen behind, and the tail cache may grow for it.
-    pub(super) is_lag: bool,
 }
 
 /// A record found by its timestamp.
@@ -95,21 +93,56 @@ pub struct TimestampLookup {
     pub(super) up_to: Offset,
 }
 
+/// What [`read_verified`] found.
+pub struct VerifiedRead {
+    pub ranges: Vec<SummarizedRange>,
+    /// Empty unless they were asked for.
+    pub aborted: Vec<AbortedTransaction>,
+}
+
+/// Finds the first batches of `read` as ranges of files. `None` if they have to be read with [`ColdRead::run`], which
+/// also reports any failure. Blocking.
+pub fn read_verified(read: &ColdRead, rules: VerificationRules, lists_aborted: bool) -> Option<VerifiedRead> {
+    let engine = &read.home.engine;
+    if rules.valid_for.is_zero() || engine.log_keys().generation(read.id.topic).is_some() {
+        return None;
+    }
+    let mut ranges = engine.verified_ranges(&RangeRead {
+        log: read.number,
+        offsets: read.from..read.up_to,
+        bytes_max: read.bytes_max as u64,
+        at_least_one: read.at_least_one,
+        rules,
+    })?;
+    let has_right_epoch = |(summary, _): &&SummarizedRange| {
+        read.epochs.epoch_of(summary.next_offset - 1).is_none_or(|epoch| epoch == summary.leader_epoch)
+    };
+    ranges.truncate(ranges.iter().take_while(has_right_epoch).count());
+    let end = ranges.last()?.0.next_offset;
+    let aborted = if lists_aborted { read.aborted_before(end).ok()?? } else { Vec::new() };
+    Some(VerifiedRead { ranges, aborted })
+}
+
 impl ColdRead {
     /// Reads from disk for a `read_committed` consumer: the batches and their aborted transactions. Blocking.
     pub fn run_committed(&self) -> Result<(Batches, Vec<AbortedTransaction>), ReadFailure> {
         let batches = self.run()?;
-        let Some(last) = batches.last().filter(|_| self.may_have_aborted) else { return Ok((batches, Vec::new())) };
+        let Some(last) = batches.last() else { return Ok((batches, Vec::new())) };
         let last = BatchHeader::parse(last).map_err(|error| ReadFailure::Corrupt(error.to_string()))?;
-        let mut search = AbortedSearch::new(last.next_offset());
-        visit_aborted(&self.home.engine, self.number, (self.from, Offset::MAX), &mut |aborted| search.visit(aborted))?;
-        // If the batches were deleted since they were read, so were their aborted transactions: return nothing.
-        let state = self.home.engine.value(Family::State, &keys::of_log(RowKind::Log, self.number))?;
-        let is_there = |state: LogState| state.log_start <= self.from && state.log_end >= last.next_offset();
-        match state.as_deref().and_then(LogState::decode).is_some_and(is_there) {
-            true => Ok((batches, search.found)),
-            false => Ok((Vec::new(), Vec::new())),
+        Ok(self.aborted_before(last.next_offset())?.map(|aborted| (batches, aborted)).unwrap_or_default())
+    }
+
+    /// The aborted transactions among the batches below `end`. `None` if the batches were deleted since they were
+    /// read, and so were their aborted transactions.
+    fn aborted_before(&self, end: Offset) -> Result<Option<Vec<AbortedTransaction>>, ReadFailure> {
+        if !self.may_have_aborted {
+            return Ok(Some(Vec::new()));
         }
+        let mut search = AbortedSearch::new(end);
+        visit_aborted(&self.home.engine, self.number, (self.from, Offset::MAX), &mut |aborted| search.visit(aborted))?;
+        let state = self.home.engine.value(Family::State, &keys::of_log(RowKind::Log, self.number))?;
+        let is_there = |state: LogState| state.log_start <= self.from && state.log_end >= end;
+        Ok(state.as_deref().and_then(LogState::decode).is_some_and(is_there).then_some(search.found))
     }
 
     /// Reads from disk. Blocking.
@@ -118,7 +151,7 @@ impl ColdRead {
         let mut found: Batches = Vec::new();
         let (mut bytes, mut broken) = (0, None);
         let at = keys::batch(self.number, self.from);
-        let back = self.home.engine.batches_from_floor(range, at, self.bytes_max, &mut |key, value| {
+        self.home.engine.batches_from_floor(range, at, self.bytes_max, &mut |key, value| {
             // The check is cheapest here, since the bytes are copied to the socket next.
             let header = match self.check(key, &value) {
                 Ok(header) => header,
@@ -140,9 +173,6 @@ impl ColdRead {
             }
             broken.is_none()
         })?;
-        if let Some(back) = back.filter(|_| self.is_lag) {
-            self.home.tail.missed(back);
-        }
         match broken {
             Some(reason) if found.is_empty() => Err(ReadFailure::Corrupt(reason)),
             _ => Ok(found),
@@ -150,8 +180,7 @@ impl ColdRead {
     }
 
     fn check(&self, key: &[u8], value: &[u8]) -> Result<BatchHeader, String> {
-        let whole = |value: &[u8]| self.home.engine.check_read(value, ottla_records::crc_matches);
-        let header = sound_batch_by(self.number, key, value, whole)?;
+        let header = sound_batch(self.number, key, value)?;
         // The last offset is used because the history starts at the log start, which may be inside the first batch.
         match self.epochs.epoch_of(header.last_offset()) {
             Some(epoch) if epoch != header.leader_epoch => {
@@ -203,15 +232,6 @@ pub(crate) fn visit_aborted(
 /// Checks that a stored value is the batch that its key names, and that its CRC matches. The CRC does not cover the
 /// leader epoch: see [`Epochs`].
 pub(crate) fn sound_batch(number: LogNumber, key: &[u8], value: &[u8]) -> Result<BatchHeader, String> {
-    sound_batch_by(number, key, value, ottla_records::crc_matches)
-}
-
-fn sound_batch_by(
-    number: LogNumber,
-    key: &[u8],
-    value: &[u8],
-    crc_matches: impl FnOnce(&[u8]) -> bool,
-) -> Result<BatchHeader, String> {
     let base = keys::base_of_batch(number, key)
         .ok_or_else(|| format!("a batch has a malformed RocksDB index entry (partition storage ID {number})"))?;
     let header = BatchHeader::parse(value)
@@ -221,7 +241,7 @@ fn sound_batch_by(
             "the batch at offset {base} does not match its index entry (partition storage ID {number})"
         ));
     }
-    if !crc_matches(value) {
+    if !ottla_records::crc_matches(value) {
         return Err(format!("CRC mismatch in the batch at offset {base} (partition storage ID {number})"));
     }
     Ok(header)

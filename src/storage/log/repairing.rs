@@ -100,10 +100,7 @@ impl LogSnapshot {
                 reached = self.inspect_range(suspect.start.max(reached).max(0)..suspect.end, &mut found)?;
             }
         }
-        if found.is_empty() {
-            // A read that failed only once may have left wrong bytes in the cache.
-            self.home.engine.forget_cached();
-        }
+        self.home.engine.forget_verifications();
         Ok(found)
     }
 

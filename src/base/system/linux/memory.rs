@@ -1,7 +1,5 @@
-//! The memory limit of this process, and how much memory is idle: the least that the machine and the cgroups of the
-//! process, such as a container's, allow.
-//!
-//! Invariant: if the machine's idle memory cannot be read, it counts as zero, so that no cache grows.
+//! The memory limit of this process: the least that the machine and the cgroups of the process, such as a container's,
+//! allow.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -20,21 +18,10 @@ pub fn memory_limit() -> Option<MemoryLimit> {
     limit_under(Path::new("/"))
 }
 
-/// Bytes that this process could allocate without much pressure on other processes or on the page cache.
-pub fn idle_bytes() -> u64 {
-    idle_under(Path::new("/"))
-}
-
 /// [`memory_limit`] for a system whose `/proc` and `/sys` are under `root`.
 fn limit_under(root: &Path) -> Option<MemoryLimit> {
     let machine = of_machine(root, "MemTotal:").map(|bytes| MemoryLimit { bytes, source: "MemTotal" });
     machine.into_iter().chain(cgroups(root).iter().filter_map(Cgroup::limit)).min_by_key(|limit| limit.bytes)
-}
-
-/// [`idle_bytes`] for a system whose `/proc` and `/sys` are under `root`.
-fn idle_under(root: &Path) -> u64 {
-    let machine = of_machine(root, "MemAvailable:").unwrap_or(0);
-    cgroups(root).iter().filter_map(Cgroup::left_bytes).fold(machine, u64::min)
 }
 
 fn of_machine(root: &Path, name: &str) -> Option<u64> {
@@ -71,16 +58,6 @@ impl Cgroup {
         limits.min_by_key(|limit| limit.bytes)
     }
 
-    /// `None` without a limit.
-    fn left_bytes(&self) -> Option<u64> {
-        let (used, reclaimable) = match self.is_v1 {
-            true => ("memory.usage_in_bytes", "total_inactive_file "),
-            false => ("memory.current", "inactive_file "),
-        };
-        let limit = self.limit()?.bytes;
-        Some(limit.saturating_sub(self.number(used)?.saturating_sub(self.statistic(reclaimable).unwrap_or(0))))
-    }
-
     /// The number in a file; `None` also for `max`, which means no limit.
     fn number(&self, file: &str) -> Option<u64> {
         fs::read_to_string(self.folder.join(file)).ok()?.trim().parse().ok()
@@ -97,10 +74,6 @@ mod tests {
 
     const MIB: u64 = 1 << 20;
 
-    fn idle(files: &[(&str, &str)]) -> u64 {
-        idle_under(system(files).path())
-    }
-
     fn system(files: &[(&str, &str)]) -> tempfile::TempDir {
         let root = tempfile::tempdir().unwrap();
         for (path, text) in files {
@@ -112,16 +85,13 @@ mod tests {
     }
 
     #[test]
-    fn every_kind_of_limit_bounds_the_process_and_its_idle_memory() {
+    fn every_kind_of_limit_bounds_the_process() {
         let unlimited = [
             ("proc/meminfo", "MemTotal: 4096 kB\nMemAvailable: 2048 kB\n"),
             ("proc/self/cgroup", "4:memory:/of/the/host\n0::/a/b\n"),
             ("sys/fs/cgroup/a/b/memory.max", "max\n"),
             ("sys/fs/cgroup/a/b/memory.high", "max\n"),
-            ("sys/fs/cgroup/a/b/memory.current", "576\n"),
-            ("sys/fs/cgroup/a/memory.current", "576\n"),
             ("sys/fs/cgroup/memory/memory.limit_in_bytes", "9223372036854771712\n"),
-            ("sys/fs/cgroup/memory/memory.usage_in_bytes", "576\n"),
         ];
         assert_eq!(limit_under(system(&unlimited).path()), Some(MemoryLimit { bytes: 4 * MIB, source: "MemTotal" }));
         for (source, file, text) in [
@@ -133,40 +103,7 @@ mod tests {
         ] {
             let root = system(&[&unlimited[..], &[(file, text)]].concat());
             assert_eq!(limit_under(root.path()), Some(MemoryLimit { bytes: MIB, source }));
-            assert_eq!(idle_under(root.path()), MIB - 576, "{file}");
         }
         assert_eq!(limit_under(system(&[]).path()), None);
-    }
-
-    #[test]
-    fn the_tightest_bound_counts() {
-        let machine = ("proc/meminfo", "MemTotal:       4096 kB\nMemAvailable:       2048 kB\n");
-        assert_eq!(idle(&[machine]), 2 * MIB);
-        let unbound = [("proc/self/cgroup", "0::/a/b\n"), ("sys/fs/cgroup/a/b/memory.max", "max\n")];
-        assert_eq!(idle(&[&[machine], &unbound[..]].concat()), 2 * MIB);
-        let around = [
-            ("sys/fs/cgroup/a/memory.max", "1048576\n"),
-            ("sys/fs/cgroup/a/memory.current", "1000000\n"),
-            ("sys/fs/cgroup/a/memory.stat", "anon 5\ninactive_file 500000\nactive_file 7\n"),
-        ];
-        assert_eq!(idle(&[&[machine], &unbound[..], &around[..]].concat()), MIB - 500_000);
-    }
-
-    #[test]
-    fn older_control_groups_are_known() {
-        let files = [
-            ("proc/meminfo", "MemAvailable: 2048 kB\n"),
-            ("proc/self/cgroup", "5:cpu,cpuacct:/x\n4:memory:/of/the/host\n0::/\n"),
-            ("sys/fs/cgroup/memory/memory.limit_in_bytes", "1048576\n"),
-            ("sys/fs/cgroup/memory/memory.usage_in_bytes", "1048000\n"),
-            ("sys/fs/cgroup/memory/memory.stat", "inactive_file 9\ntotal_inactive_file 1000\n"),
-        ];
-        assert_eq!(idle(&files), 576 + 1000);
-    }
-
-    #[test]
-    fn what_is_not_known_is_not_there() {
-        assert_eq!(idle(&[]), 0);
-        assert_eq!(idle(&[("proc/meminfo", "MemAvailable: much\n")]), 0);
     }
 }

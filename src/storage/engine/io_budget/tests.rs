@@ -55,18 +55,18 @@ fn consumers_come_first_and_no_class_starves() {
 }
 
 #[test]
-fn nothing_waits_without_producers_or_on_a_disk_with_room() {
-    for (disk_mb, write_mb) in [(125.0, 0), (3000.0, 95)] {
-        assert_eq!(share(disk_mb, write_mb, &[Consumer]).0, share(disk_mb, write_mb, &[Immediate]).0);
+fn consumers_never_wait() {
+    for (disk_mb, write_mb) in [(125.0, 0), (125.0, 95), (3000.0, 95)] {
+        assert_eq!(share(disk_mb, write_mb, &[Consumer; 4]).0, share(disk_mb, write_mb, &[Immediate; 4]).0);
     }
 }
 
 #[test]
-fn a_delay_that_the_limit_cannot_remove_does_not_starve_consumers() {
+fn a_delay_that_the_limit_cannot_remove_does_not_starve_background_work() {
     let delayed = |disk_mb, classes| share_with_delay(disk_mb, 5, classes, Duration::from_millis(4));
-    assert!(delayed(3000.0, &[Consumer]).0[0] > 0.99 * delayed(3000.0, &[Immediate]).0[0]);
+    assert!(delayed(3000.0, &[Reclaim]).0[0] > 0.9 * delayed(3000.0, &[Immediate]).0[0]);
     let (alone_ms, unscheduled_ms) = (delayed(125.0, &[]).1, delayed(125.0, &[Immediate; 16]).1);
-    let (rates, scheduled_ms) = delayed(125.0, &[Consumer; 16]);
+    let (rates, scheduled_ms) = delayed(125.0, &[Reclaim; 16]);
     assert!(unscheduled_ms > 5.0 * alone_ms && scheduled_ms < 2.0 * alone_ms, "{unscheduled_ms} {scheduled_ms}");
     assert!(rates.iter().sum::<f64>() > 60.0, "{rates:?}");
 }

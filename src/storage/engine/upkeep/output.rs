@@ -8,6 +8,8 @@ use std::collections::BTreeMap;
 use std::io;
 use std::ops::Range;
 
+use tokio::time::Instant;
+
 use super::rules::{Lifetime, Lifetimes};
 use super::survey::Sealable;
 use super::work::{Edits, Fragment, Ledger, Work};
@@ -17,6 +19,7 @@ use crate::engine::blocks::{BLOCK_BYTES_MAX, SealedBlock};
 use crate::engine::catalog::{self, FileRow};
 use crate::engine::sealed_file::SealedWriter;
 use crate::engine::value_format::FileNumber;
+use crate::engine::verifications::Verification;
 use crate::engine::write::{Op, StorageFailure, io_failed};
 use crate::keys::{Family, Key, LogNumber};
 use ottla_base::ids::{KafkaUuid, WallMillis};
@@ -71,6 +74,8 @@ pub(super) struct SealedOutput {
     replaced: Vec<(Key, FileNumber, u64)>,
     /// A damaged batch was copied into this file as it is, so that it holds up no other.
     pub has_damage: bool,
+    /// When the file was created, if all its batches are verified as they are copied.
+    verified_at: Option<Instant>,
 }
 
 impl SealedOutput {
@@ -93,6 +98,7 @@ impl SealedOutput {
             work.figures.lock().files += 1;
             let file = work.store.files.draft(number, work.class).map_err(io_failed("create a data file"))?;
             *self = SealedOutput { writer: Some(SealedWriter::new(number, file)), group, ..SealedOutput::default() };
+            self.verified_at = ledger.sealing.is_converted.then(|| work.env.now());
         }
         Ok(())
     }
@@ -141,7 +147,7 @@ impl SealedOutput {
             self.has_damage |= !is_sound;
             // A damaged block keeps its checksum, so that its readers still find out.
             let Some(batches) = block.batches(bytes).filter(|_| *is_sound || !block.is_whole()) else {
-                self.writer.as_mut().ok_or(io::ErrorKind::NotFound)?.push_block(block, bytes)?;
+                self.writer.as_mut().ok_or(io::ErrorKind::NotFound)?.push_block(block, bytes, None)?;
                 self.is_open = false;
                 continue;
             };
@@ -177,6 +183,12 @@ impl SealedOutput {
             writer.sync().map_err(&failed)?;
         }
         work.store.files.add(writer.number).map_err(&failed)?;
+        if let Some(at) = self.verified_at.filter(|_| !self.has_damage) {
+            let mut verifications = work.store.verifications.lock();
+            for (block, summary) in writer.blocks.iter().zip(&writer.summaries) {
+                summary.inspect(|summary| verifications.add(block.place, Verification { summary: *summary, at }));
+            }
+        }
         let mut edits = Edits::default();
         for (key, file, bytes) in self.replaced.drain(..) {
             let source = edits.file(work, file)?;

@@ -90,7 +90,7 @@ pub struct StorageFigures {
     /// Bytes of deleted batches in files that hold blocks, and the number of all such files.
     pub dead_bytes: u64,
     pub files: u64,
-    /// Bytes of memory that the read cache holds.
+    /// Always 0: the kernel caches what is read.
     pub read_cache_bytes: u64,
     /// Rows that the upkeep has read.
     pub rows_read: u64,

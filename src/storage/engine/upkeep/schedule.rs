@@ -273,7 +273,9 @@ impl UpkeepSchedule {
             }
             self.last_fragment = None;
         }
-        let is_calm = work.rules.may_arrange && self.last_pressure.is_some_and(|last| now >= last + quiet);
+        let has_ended = |last| work.seals_early() && work.burst_ended().is_some_and(|ended| last < ended);
+        let is_calm =
+            work.rules.may_arrange && self.last_pressure.is_some_and(|last| now >= last + quiet || has_ended(last));
         let unsorted = if is_calm { files_to_sort(work, ledger, &is_allowed) } else { Vec::new() };
         Ok(if unsorted.is_empty() { self.files_to_rewrite(work, ledger, true) } else { unsorted })
     }

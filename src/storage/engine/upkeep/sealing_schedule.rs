@@ -1,7 +1,8 @@
 //! When value files are sealed, and how much is held in memory until then.
 //!
 //! A closed file is sealed at once if its batches are in memory, or if the disk is saturated. Otherwise files are
-//! sealed once they are old enough and there are enough of them, or when they hold deleted batches.
+//! sealed once they are old enough and there are enough of them, or when they hold deleted batches. A large burst of
+//! writes is sealed as soon as it ends, while the disk is idle and before its readers come.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -38,6 +39,8 @@ pub(super) struct SealingSchedule {
     next_survey: Option<Instant>,
     /// The files up to this one hold deleted batches, and are sealed at this time.
     erasure: Option<(FileNumber, Instant)>,
+    /// The unsealed batches are the rest of a burst that has filled a window.
+    has_remainder: bool,
 }
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -63,9 +66,11 @@ impl SealingSchedule {
             self.find_deleted(work, ledger).await?;
         }
         let (class, mut windows) = (work.class, 0);
+        let is_in_burst = work.burst_ended().is_none();
         while let Some(trigger) = self.due(work, ledger, is_purged)
             && self.seal(work, ledger, trigger).await?
         {
+            self.has_remainder = is_in_burst || work.store.values.backlog().1 >= work.file_bytes() / 64;
             (work.class, windows) = (class, windows + 1);
             // Sealing in place is quick, and catches up with what has arrived during a slow rewrite.
             if windows == WINDOWS_MAX || trigger != SealingTrigger::Closed || !work.is_saturated() {
@@ -139,7 +144,11 @@ impl SealingSchedule {
         self.erasure = self.erasure.filter(|(last, _)| oldest.number <= *last);
         let is_old = now >= oldest.begun + work.rules.seal_delay && bytes >= work.file_bytes() / 8;
         let has_batches = bytes > oldest.bytes || oldest.values_bytes != Some(0);
-        let is_wanted = !work.rules.is_short_of_space && has_batches && (is_old || work.rules.seals_all);
+        let is_after_burst = work.seals_early()
+            && work.burst_ended().is_some_and(|ended| oldest.begun < ended)
+            && bytes >= work.file_bytes() / if self.has_remainder { 64 } else { 4 };
+        let is_wanted =
+            !work.rules.is_short_of_space && has_batches && (is_old || is_after_burst || work.rules.seals_all);
         let is_needed = is_purged || !ledger.sealing.is_converted || self.erasure.is_some_and(|(_, at)| at <= now);
         let is_early = work.seals_early() && oldest.number < active;
         if is_needed {

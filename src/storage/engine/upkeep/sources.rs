@@ -91,6 +91,6 @@ fn open(
     if let Some(file) = files.get(&number) {
         return Ok(file.clone());
     }
-    let file = work.store.files.open_watched(number, OpenMode::Cached)?;
+    let file = Arc::new(work.store.files.open_watched(number, OpenMode::Cached)?);
     Ok(files.entry(number).or_insert(file).clone())
 }

@@ -8,6 +8,7 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::rules::{StorageFigures, UpkeepRules};
+use crate::engine::blocks::BLOCK_BYTES_MAX;
 use crate::engine::catalog::{self, FileRow, Sealing};
 use crate::engine::io_budget::{DiskLoad, IoClass};
 use crate::engine::lane::Lane;
@@ -22,6 +23,8 @@ const EARLY_SEAL_DELAY_MAX: Duration = Duration::from_secs(60);
 const OPTIONAL_TIME_MAX: Duration = Duration::from_secs(30);
 /// Producers or consumers are busy if they move one part in this many of a file each second: 4 MiB/s by default.
 const BUSY_SHARE: f64 = 32.0;
+/// A burst of writes has ended after this time with no more than a trickle.
+pub(in crate::engine) const BURST_END: Duration = Duration::from_millis(400);
 /// A log's run in a file is small below one part in this many of a file, and a file below the second: 32 KiB, 2 MiB.
 const SMALL_RUN_SHARE: u64 = 4096;
 const SMALL_FILE_SHARE: u64 = 64;
@@ -272,8 +275,15 @@ impl Work<'_> {
         self.load().read_rate * BUSY_SHARE >= self.file_bytes() as f64
     }
 
+    /// When the last burst of writes ended; `None` while one lasts.
+    pub(super) fn burst_ended(&self) -> Option<Instant> {
+        let is_idle = (self.lane.queued_bytes() as u64) < BLOCK_BYTES_MAX;
+        let last_burst = self.store.files.scheduler().last_burst().filter(|_| is_idle)?;
+        Some(last_burst + BURST_END).filter(|ended| self.env.now() >= *ended)
+    }
+
     pub(super) fn is_saturated(&self) -> bool {
-        self.store.capacity.lock().is_saturated(self.env.now(), self.load())
+        self.burst_ended().is_none() && self.store.capacity.lock().is_saturated(self.env.now(), self.load())
     }
 
     /// True if files are sealed as soon as they are closed.

@@ -224,13 +224,7 @@ fn a_deleted_file_is_emptied_or_reused_unless_a_backup_or_a_reader_has_it() {
         if has_backup {
             log.back_up(backup.path()).unwrap();
         }
-        let files = DataFiles::new(
-            &Env::real(),
-            Arc::new(KernelDisk),
-            root.path(),
-            true,
-            IoScheduler::new(&Env::real(), false),
-        );
+        let files = DataFiles::new(Arc::new(KernelDisk), root.path(), true, IoScheduler::new(&Env::real(), false), 0);
         let _reader = files.get(1).unwrap().filter(|_| has_reader);
         assert_eq!(files.remove(1, as_spare).unwrap(), as_spare && !is_used);
         assert!(!path(&folder).exists() && files.get(1).unwrap().is_none());

@@ -1,0 +1,67 @@
+//! Records that a response names without holding them. They are read, or sent from their file, when their turn comes.
+//!
+//! Invariant: a response has announced their length, so they are sent byte for byte or the connection is closed.
+
+use std::fmt;
+use std::fs::File;
+use std::io;
+use std::ops::Range;
+use std::sync::Arc;
+
+use bytes::Bytes;
+
+use crate::env::{BoxFuture, SenderThreads};
+
+/// Consecutive batches of one partition.
+#[derive(Clone)]
+pub struct DeferredRecords {
+    pub bytes: usize,
+    pub source: Arc<dyn RecordSource>,
+    /// A shortcut for as long as it is valid.
+    pub range: Option<Arc<dyn VerifiedRange>>,
+}
+
+/// Reads batches again.
+pub trait RecordSource: Send + Sync {
+    /// The batches, verified; `None` if they were deleted or changed, or cannot be read.
+    fn load(&self) -> BoxFuture<'_, Option<Vec<Bytes>>>;
+}
+
+/// A range of a data file whose bytes were verified.
+pub trait VerifiedRange: Send + Sync {
+    /// The threads of its data directory. Only they may call [`VerifiedRange::transfer`].
+    fn threads(&self) -> &Arc<SenderThreads>;
+
+    /// Calls `transfer` with the file and the position of `part` in it. `None`, without a call, unless the verification
+    /// is still valid and all of `part` is in the page cache.
+    fn transfer(&self, part: Range<usize>, transfer: &mut Transfer<'_>) -> Option<io::Result<usize>>;
+
+    /// True if reads of its data directory hang.
+    fn is_stalled(&self) -> bool;
+}
+
+/// Reads or sends from a position of a file, and returns the number of bytes.
+pub type Transfer<'a> = dyn FnMut(&File, u64) -> io::Result<usize> + 'a;
+
+/// A part of a response.
+#[derive(Clone, Debug)]
+pub enum ResponsePart {
+    Bytes(Bytes),
+    Deferred(DeferredRecords),
+}
+
+impl ResponsePart {
+    /// Its size on the wire.
+    pub fn bytes(&self) -> usize {
+        match self {
+            ResponsePart::Bytes(bytes) => bytes.len(),
+            ResponsePart::Deferred(records) => records.bytes,
+        }
+    }
+}
+
+impl fmt::Debug for DeferredRecords {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} bytes of deferred records", self.bytes)
+    }
+}

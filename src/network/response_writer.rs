@@ -1,0 +1,204 @@
+//! The writer of a connection. It awaits the reply at the head of the queue, adds those behind it that are ready, and
+//! writes them in one vectored write. Only the head is waited for, so a connection holds at most one large response.
+//!
+//! Invariant: a client that holds memory for which others wait is disconnected, unless it keeps reading.
+
+use std::future::poll_fn;
+use std::io;
+use std::pin::{Pin, pin};
+use std::sync::Arc;
+use std::task::Poll;
+use std::time::Duration;
+
+use bytes::Buf;
+
+use super::budget::{Charge, HOLDING_TIMEOUT};
+use super::replies::{PendingReply, PendingResponse, ReplyQueue};
+use super::state::NetworkState;
+use super::stream::SharedStream;
+use super::streamed_response::StreamedResponse;
+use ottla_api::context::Connection;
+use ottla_base::env::ReusedTimer;
+use ottla_wire::frame::WINDOW_BYTES_MAX;
+use ottla_wire::reply::{Outgoing, Response, streamed_parts};
+
+/// Responses are written as soon as they total this many bytes, or this many buffers.
+const WRITE_BYTES: usize = 256 * 1024;
+const WRITE_PARTS: usize = 64;
+/// While others wait for memory, a client has to take `WRITE_BYTES` of its responses within this time.
+const STALL_TIMEOUT: Duration = Duration::from_secs(5);
+/// How often the progress of a blocked write is examined.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+
+pub(super) struct ResponseWriter<'a> {
+    pub shared: &'a NetworkState,
+    pub connection: &'a Connection,
+    pub backlog: &'a ReplyQueue,
+    pub stream: &'a Arc<SharedStream>,
+    pub timer: ReusedTimer,
+}
+
+/// Responses that are written together.
+#[derive(Default)]
+struct ReadyResponses {
+    outgoing: Outgoing,
+    /// A response with deferred records. It is the last.
+    streamed: Option<StreamedResponse>,
+    charges: Vec<Charge>,
+    finished_bytes: usize,
+}
+
+impl ResponseWriter<'_> {
+    /// Writes replies until the queue has ended, the socket is broken or a reply closes the connection.
+    pub(super) async fn run(mut self) {
+        let mut head = None;
+        let mut ready = ReadyResponses::default();
+        let mut closing = false;
+        while !closing {
+            let Some(PendingReply { answer, charge }) = (match head.take() {
+                Some(pending) => Some(pending),
+                None => self.backlog.next().await,
+            }) else {
+                break;
+            };
+            ready.finished_bytes = answer.finished_bytes();
+            let Some(response) = self.response(answer, &charge).await else { break };
+            ready.push(response, charge);
+            while !ready.is_full() {
+                let Some(PendingReply { answer, charge }) = self.backlog.take() else { break };
+                let bytes = answer.finished_bytes();
+                match answer.ready() {
+                    Ok(Some(response)) => ready.push(response, charge),
+                    Ok(None) => {
+                        closing = true;
+                        break;
+                    }
+                    Err(answer) => {
+                        head = Some(PendingReply { answer, charge });
+                        break;
+                    }
+                }
+                ready.finished_bytes += bytes;
+            }
+            if self.write(&mut ready).await.is_err() {
+                return;
+            }
+            self.stream.stats.responses.add(ready.charges.len() as u64);
+            self.backlog.note_written(ready.charges.len(), ready.finished_bytes);
+            ready.charges.clear();
+        }
+        // A graceful shutdown of the socket; its failure does not matter.
+        let idle_max = self.shared.limits.load().idle_max;
+        let _ = self.timer.timeout(idle_max, self.stream.shutdown()).await;
+    }
+
+    /// Waits for a response. The client chooses how long that takes, so a very large request may not hold up others.
+    async fn response(&mut self, answer: PendingResponse, charge: &Charge) -> Option<Response> {
+        let mut response = match answer {
+            PendingResponse::Now(response) => return Some(response),
+            PendingResponse::Later(response) if charge.bytes() <= WINDOW_BYTES_MAX => return response.await,
+            PendingResponse::Later(response) => response,
+        };
+        loop {
+            match self.timer.timeout(Some(HOLDING_TIMEOUT), &mut response).await {
+                Some(response) => return response,
+                None if charge.delays_others() => break,
+                None => {}
+            }
+        }
+        self.log_closing("a large request waits for its response while other requests wait for memory");
+        None
+    }
+
+    async fn write(&mut self, ready: &mut ReadyResponses) -> io::Result<()> {
+        let ReadyResponses { outgoing, streamed, charges, .. } = ready;
+        let (shared, connection, stream) = (self.shared, self.connection, self.stream);
+        let write = async {
+            while outgoing.has_remaining() {
+                if outgoing.remaining() >= WRITE_BYTES {
+                    share_the_runtime().await;
+                }
+                let count = match outgoing.parts() {
+                    1 => stream.write(outgoing.chunk()).await?,
+                    _ => stream.write_vectored(&outgoing.next_slices()).await?,
+                };
+                outgoing.advance(count);
+            }
+            if let Some(response) = streamed.take() {
+                let pool = connection.response_pool.get().unwrap_or(&shared.env.memory().consumers);
+                Box::pin(response.send(&shared.env, stream, pool)).await?;
+            }
+            // TLS buffers the last records while the socket is full.
+            stream.flush().await
+        };
+        self.supervise(pin!(write), charges).await
+    }
+
+    /// Runs `write`, unless the client is idle, or slow while others wait for the memory that it holds.
+    async fn supervise(
+        &mut self,
+        mut write: Pin<&mut impl Future<Output = io::Result<()>>>,
+        charges: &[Charge],
+    ) -> io::Result<()> {
+        let env = &self.shared.env;
+        let idle_max = self.shared.limits.load().idle_max;
+        // When the client last took anything, and when it last had taken `WRITE_BYTES`, with the bytes written by then.
+        let mut moved = (env.now(), self.stream.written_bytes());
+        let mut kept_up = moved;
+        loop {
+            let interval = idle_max.map_or(CHECK_INTERVAL, |idle_max| CHECK_INTERVAL.min(idle_max / 4));
+            if let Some(written) = self.timer.timeout(Some(interval), write.as_mut()).await {
+                return written;
+            }
+            let (now, written) = (env.now(), self.stream.written_bytes());
+            if written > moved.1 {
+                moved = (now, written);
+            } else if idle_max.is_some_and(|idle_max| now - moved.0 >= idle_max) {
+                self.stream.stats.idle_closed.add(1);
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+            let delays_fetches = || self.connection.response_pool.get().is_some_and(|pool| pool.waiting() > 0);
+            if written - kept_up.1 >= WRITE_BYTES as u64 {
+                kept_up = (now, written);
+            } else if now - kept_up.0 >= STALL_TIMEOUT
+                && (delays_fetches() || charges.iter().any(Charge::delays_others))
+            {
+                self.log_closing("the client is not reading its responses while other requests wait for memory");
+                return Err(io::ErrorKind::TimedOut.into());
+            }
+        }
+    }
+
+    fn log_closing(&self, why: &str) {
+        let Connection { id, peer, .. } = self.connection;
+        tracing::info!(connection = id, %peer, "connection closed: {why}");
+    }
+}
+
+impl ReadyResponses {
+    fn push(&mut self, response: Response, charge: Charge) {
+        match streamed_parts(response) {
+            Ok(parts) => self.streamed = Some(StreamedResponse::new(parts)),
+            Err(response) => self.outgoing.push(response),
+        }
+        self.charges.push(charge);
+    }
+
+    fn is_full(&self) -> bool {
+        self.outgoing.remaining() >= WRITE_BYTES || self.outgoing.parts() >= WRITE_PARTS || self.streamed.is_some()
+    }
+}
+
+/// Yields once; await it before a long copy. When a task wakes itself, the runtime runs other tasks first and wakes a
+/// second worker. Without that worker, no socket would be polled while this one is busy.
+async fn share_the_runtime() {
+    let mut has_yielded = false;
+    let once = poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    });
+    once.await;
+}

@@ -1,0 +1,221 @@
+//! Sends a response that has deferred records.
+//!
+//! A range of a file is sent by the threads of its data directory: with `sendfile`, or in small pieces under TLS. Any
+//! other records, and a range that is no longer cached and verified, are read again here.
+//!
+//! Invariant: while memory is short, a connection that waits for its client keeps only a small part of what it read.
+
+use std::collections::VecDeque;
+use std::io::{self, IoSlice};
+use std::os::unix::fs::FileExt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::{Buf, Bytes};
+use futures_util::FutureExt;
+use tokio::sync::oneshot;
+use tokio::task::JoinHandle;
+
+use super::stream::SharedStream;
+use ottla_base::deferred_records::{DeferredRecords, ResponsePart, VerifiedRange};
+use ottla_base::env::{Env, SenderThreads};
+use ottla_base::memory::{RecordMemory, ResponsePool};
+
+/// The most bytes of one `sendfile`. Their pages are looked up before each call.
+const SENT_BYTES_MAX: usize = 256 << 10;
+/// What a connection copies at a time under TLS, and keeps of small batches while it waits.
+const PIECE_BYTES: usize = 64 << 10;
+/// A slow client causes a large batch to be read at most this often.
+const READS_MAX: usize = 16;
+/// A client that takes nothing for this time keeps no more than a piece.
+const PARKED_AFTER: Duration = Duration::from_secs(5);
+/// How often a response that waits for a data directory checks whether that is stalled.
+const CHECK_INTERVAL: Duration = Duration::from_secs(1);
+/// The most buffers that the kernel takes in one call.
+const SLICES_MAX: usize = 1024;
+
+/// What is left to send.
+pub(super) struct StreamedResponse {
+    parts: VecDeque<ResponsePart>,
+    /// The bytes of the first part that were sent, if it is deferred.
+    sent: usize,
+}
+
+/// Ends a task that is still sending when its connection closes.
+struct SendingTask<'a> {
+    task: Option<JoinHandle<()>>,
+    stream: &'a SharedStream,
+}
+
+impl StreamedResponse {
+    pub(super) fn new(parts: VecDeque<ResponsePart>) -> StreamedResponse {
+        StreamedResponse { parts, sent: 0 }
+    }
+
+    pub(super) async fn send(mut self, env: &Env, stream: &Arc<SharedStream>, pool: &ResponsePool) -> io::Result<()> {
+        while let Some(first) = self.parts.front() {
+            match (self.next_range(), first) {
+                (Some(range), _) => self = self.send_from_directory(env, stream, range).await?,
+                (None, ResponsePart::Bytes(_)) => self.write_buffers(stream).await?,
+                (None, ResponsePart::Deferred(records)) => {
+                    let count = send_loaded(env, stream, pool, records, self.sent).await?;
+                    self.advance(count);
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The range of the next deferred records, if they have one and at most a header comes before them.
+    fn next_range(&self) -> Option<Arc<dyn VerifiedRange>> {
+        self.parts.iter().take(3).find_map(|part| match part {
+            ResponsePart::Bytes(_) => None,
+            ResponsePart::Deferred(records) => Some(records.range.clone()),
+        })?
+    }
+
+    /// Lets the threads of the range's directory send as much as they can.
+    async fn send_from_directory(
+        mut self,
+        env: &Env,
+        stream: &Arc<SharedStream>,
+        range: Arc<dyn VerifiedRange>,
+    ) -> io::Result<StreamedResponse> {
+        let (report, mut outcome) = oneshot::channel();
+        let shared = stream.clone();
+        let threads = range.threads().clone();
+        let task = range.threads().spawn(Box::pin(async move {
+            let sent = self.send_ranges(&shared, &threads).await;
+            let _ = report.send(sent.map(|()| self));
+        }));
+        let mut sending = SendingTask { task, stream };
+        loop {
+            match env.timeout(CHECK_INTERVAL, &mut outcome).await {
+                Some(outcome) => {
+                    sending.task = None;
+                    return outcome.map_err(io::Error::other)?;
+                }
+                None if range.is_stalled() => return Err(io::ErrorKind::TimedOut.into()),
+                None => {}
+            }
+        }
+    }
+
+    /// Sends until the next records have no range in the directory of `threads`.
+    async fn send_ranges(&mut self, stream: &SharedStream, threads: &Arc<SenderThreads>) -> io::Result<()> {
+        let mut buffer = Vec::new();
+        while let Some(first) = self.parts.front_mut() {
+            let ResponsePart::Deferred(DeferredRecords { bytes, range: shortcut, .. }) = first else {
+                self.write_buffers(stream).await?;
+                continue;
+            };
+            let Some(range) = shortcut.as_ref().filter(|range| Arc::ptr_eq(range.threads(), threads)) else { break };
+            let left = *bytes - self.sent;
+            let transferred = if let Some(socket) = stream.plaintext_socket() {
+                let count = left.min(SENT_BYTES_MAX);
+                socket.writable().await?;
+                let sent =
+                    range.transfer(self.sent..self.sent + count, &mut |file, at| socket.try_send_file(file, at, count));
+                sent.map(|sent| sent.inspect(|count| stream.note_written(*count)))
+            } else {
+                buffer.resize(left.min(PIECE_BYTES), 0);
+                let read =
+                    range.transfer(self.sent..self.sent + buffer.len(), &mut |file, at| file.read_at(&mut buffer, at));
+                if let Some(Ok(count)) = read {
+                    stream.write_all(&buffer[..count]).await?;
+                }
+                read
+            };
+            match transferred {
+                Some(Ok(count @ 1..)) => self.advance(count),
+                Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => {}
+                Some(Err(error))
+                    if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
+                {
+                    return Err(error);
+                }
+                // Reading the records again verifies them, and reports a fault of the disk.
+                _ => *shortcut = None,
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes some of the buffers that come first.
+    async fn write_buffers(&mut self, stream: &SharedStream) -> io::Result<()> {
+        let buffers = self.parts.iter().take(SLICES_MAX).map_while(|part| match part {
+            ResponsePart::Bytes(bytes) => Some(IoSlice::new(bytes)),
+            ResponsePart::Deferred(_) => None,
+        });
+        let slices: Vec<_> = buffers.collect();
+        let count = match stream.plaintext_socket().filter(|_| slices.len() < self.parts.len()) {
+            Some(socket) => socket.write_prefix(&slices).await.inspect(|count| stream.note_written(*count))?,
+            None => stream.write_vectored(&slices).await?,
+        };
+        self.advance(count);
+        Ok(())
+    }
+
+    fn advance(&mut self, count: usize) {
+        self.sent += count;
+        while let Some(first) = self.parts.pop_front_if(|first| first.bytes() <= self.sent) {
+            self.sent -= first.bytes();
+        }
+        if let Some(ResponsePart::Bytes(bytes)) = self.parts.front_mut() {
+            bytes.advance(std::mem::take(&mut self.sent));
+        }
+    }
+}
+
+/// Reads `records` again, and sends some of them from byte `from` on. Returns how many bytes.
+async fn send_loaded(
+    env: &Env,
+    stream: &SharedStream,
+    pool: &ResponsePool,
+    records: &DeferredRecords,
+    from: usize,
+) -> io::Result<usize> {
+    let Some(mut batches) = records.source.load().await else {
+        let why = "records were deleted, changed or unreadable before the client had received them";
+        tracing::info!(peer = %stream.peer, "connection closed: {why}");
+        return Err(io::Error::other(why));
+    };
+    let mut unsent = batches.pop_if(|last| last.len() == records.bytes).unwrap_or_else(|| batches.concat().into());
+    drop(batches);
+    let mut memory = RecordMemory::new(pool);
+    memory.set(unsent.len());
+    unsent.advance(from);
+    let mut kept_max = PIECE_BYTES.max(records.bytes / READS_MAX);
+    let mut held = records.bytes;
+    let mut sent = 0;
+    while !unsent.is_empty() {
+        let written = match stream.write(&unsent).now_or_never() {
+            Some(written) => Some(written),
+            None => {
+                if held > kept_max && memory.is_short() {
+                    unsent = Bytes::copy_from_slice(&unsent[..unsent.len().min(kept_max)]);
+                    held = unsent.len();
+                    memory.set(held);
+                }
+                env.timeout(PARKED_AFTER, stream.write(&unsent)).await
+            }
+        };
+        match written.transpose()? {
+            Some(count) => {
+                unsent.advance(count);
+                sent += count;
+            }
+            None => kept_max = PIECE_BYTES,
+        }
+    }
+    Ok(sent)
+}
+
+impl Drop for SendingTask<'_> {
+    fn drop(&mut self) {
+        if let Some(task) = &self.task {
+            task.abort();
+            self.stream.disconnect();
+        }
+    }
+}

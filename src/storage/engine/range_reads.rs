@@ -1,0 +1,211 @@
+//! A fetch that returns ranges of files instead of bytes. Each range is verified now, unless it was verified recently
+//! and is still in the page cache.
+//!
+//! Invariant: this never reports an error. It ends before anything that is damaged, small, encrypted or without
+//! records, and leaves that to [`super::batch_reads`].
+
+use std::cell::RefCell;
+use std::io;
+use std::ops::Range;
+use std::sync::{Arc, Weak};
+use std::time::Duration;
+
+use tokio::time::Instant;
+
+use super::batch_reads::AHEAD_BYTES;
+use super::batch_rows::{BatchFrame, BatchRow, id_in};
+use super::blocks::{BLOCK_BYTES_MAX, SealedBlock};
+use super::cached_file::CachedFile;
+use super::plan::{self, BatchSource, PlanLimits};
+use super::reads;
+use super::store::Store;
+use super::verifications::{VALID_MAX, Verification, verbatim_summary};
+use super::watched_file::ReadWatch;
+use crate::keys::LogNumber;
+use ottla_base::deferred_records::{Transfer, VerifiedRange};
+use ottla_base::env::SenderThreads;
+use ottla_base::ids::{Offset, WallMillis};
+use ottla_records::{BatchHeader, BatchSummary, checksum, gaps, layout};
+
+/// Ranges that are smaller on average cost more to send from their files than to copy.
+const RANGE_BYTES_MIN: u64 = 32 << 10;
+
+thread_local! {
+    /// The bytes that are being verified.
+    static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
+}
+
+/// How a reader relies on verifications.
+#[derive(Clone, Copy, Debug)]
+pub struct VerificationRules {
+    /// How long one is valid (`ottla.read.verification.ms`).
+    pub valid_for: Duration,
+    /// Whether those from before this read count.
+    pub uses_earlier: bool,
+}
+
+/// Verified batches, and where they can be sent from.
+pub type SummarizedRange = (BatchSummary, Arc<dyn VerifiedRange>);
+
+/// What to read of a log.
+pub(crate) struct RangeRead {
+    pub log: LogNumber,
+    pub offsets: Range<Offset>,
+    pub bytes_max: u64,
+    pub at_least_one: bool,
+    pub rules: VerificationRules,
+}
+
+/// The weak reference keeps the file open, also after its deletion, until [`super::files`] revokes it.
+struct FileRange {
+    file: Weak<CachedFile>,
+    at: u64,
+    valid_until: Instant,
+    watch: Arc<ReadWatch>,
+}
+
+impl RangeRead {
+    /// The first batches of the read; `None` if too few of them qualify. Blocking.
+    pub(super) fn run(&self, store: &Store) -> Option<Vec<SummarizedRange>> {
+        if self.bytes_max < 4 * RANGE_BYTES_MIN || store.files.reading().is_stalled() {
+            return None;
+        }
+        let (blocks, count) = self.locate(store)?;
+        let open = |block: &SealedBlock| store.files.get_for_sending(block.place.file);
+        let files: Vec<_> = blocks[..count].iter().map_while(open).collect();
+        let earlier: Vec<_> = blocks.iter().zip(&files).map(|(block, file)| self.earlier(store, block, file)).collect();
+        if earlier.iter().any(Option::is_none) {
+            let unverified = blocks.iter().enumerate().filter(|(at, _)| earlier.get(*at).is_none_or(Option::is_none));
+            reads::prefetch(&store.files, &unverified.map(|(_, block)| block.place).collect::<Vec<_>>()).ok()?;
+        }
+        let mut ranges: Vec<SummarizedRange> = Vec::with_capacity(count);
+        for ((block, file), earlier) in blocks.iter().zip(&files).zip(earlier) {
+            let found = earlier.map(|it| (block.place.at, it)).or_else(|| self.verify(store, block, file));
+            let Some((at, Verification { summary, at: verified })) = found else { break };
+            let valid_until = verified + self.rules.valid_for.min(VALID_MAX);
+            let range = FileRange { file: Arc::downgrade(file), at, valid_until, watch: store.files.watch().clone() };
+            ranges.push((summary, Arc::new(range)));
+        }
+        (2 * ranges.len() > count).then_some(ranges)
+    }
+
+    /// The blocks from the first offset on, and how many of them the read takes. The others are read ahead.
+    fn locate(&self, store: &Store) -> Option<(Vec<SealedBlock>, usize)> {
+        let ids = id_in(self.log, 0)..id_in(self.log, self.offsets.end as u64);
+        let limits = PlanLimits {
+            row_bytes: self.bytes_max,
+            row_bytes_min: RANGE_BYTES_MIN,
+            block_bytes: self.bytes_max,
+            ahead_bytes: AHEAD_BYTES,
+            since: WallMillis::MIN,
+        };
+        let _pending = store.files.reading().begin();
+        let at = id_in(self.log, self.offsets.start as u64);
+        let planned = plan::plan_from_floor(&*store.view_for_readers().ok()?, ids.clone(), at, limits).ok()?;
+        let is_complete = planned.end == ids.end;
+        let as_block = |source| match source {
+            BatchSource::Block(block) => Some(block),
+            BatchSource::Batch(id, BatchRow::At(place, Some(frame))) => Some(SealedBlock::of(id, place, frame)),
+            BatchSource::Batch(..) => None,
+        };
+        let blocks: Vec<_> = planned.located.into_iter().map_while(as_block).collect();
+        let mut bytes = u64::from(blocks.first()?.place.length);
+        let mut count = 1;
+        while let Some(next) = blocks.get(count).filter(|next| bytes + u64::from(next.place.length) <= self.bytes_max) {
+            bytes += u64::from(next.place.length);
+            count += 1;
+        }
+        // A response that ends before a small batch must still be worth its round trip.
+        let is_short = count == blocks.len() && !is_complete && bytes < (self.bytes_max / 2).min(AHEAD_BYTES);
+        (bytes >= count as u64 * RANGE_BYTES_MIN && !is_short).then_some((blocks, count))
+    }
+
+    /// The verification of a block that is wanted whole, if it is still valid.
+    fn earlier(&self, store: &Store, block: &SealedBlock, file: &CachedFile) -> Option<Verification> {
+        let found = store.verifications.lock().find(block.place).filter(|_| self.rules.uses_earlier)?;
+        // It must outlast the sending of the response.
+        let is_valid = store.files.env().now() < found.at + self.rules.valid_for.min(VALID_MAX) / 8 * 7;
+        let is_wanted = block.is_whole()
+            && found.summary.base_offset >= self.offsets.start
+            && u64::from(block.place.length) <= self.bytes_max;
+        (is_valid && is_wanted && file.is_cached(block.place.at..block.place.end())).then_some(found)
+    }
+
+    /// Verifies the batches of a block that the read wants. Returns where they begin.
+    fn verify(&self, store: &Store, block: &SealedBlock, file: &CachedFile) -> Option<(u64, Verification)> {
+        let at = store.files.env().now();
+        let (skipped, summary) = SCRATCH.with_borrow_mut(|scratch| {
+            scratch.resize(BLOCK_BYTES_MAX as usize, 0);
+            match block.first == block.last {
+                true => Some((0, self.verify_batch(block, file, scratch)?)),
+                false => self.verify_block(block, file, scratch.get_mut(..block.place.length as usize)?),
+            }
+        })?;
+        if summary.bytes == block.place.length {
+            store.verifications.lock().add(block.place, Verification { summary, at });
+        }
+        Some((block.place.at + skipped as u64, Verification { summary, at }))
+    }
+
+    fn verify_block(&self, block: &SealedBlock, file: &CachedFile, bytes: &mut [u8]) -> Option<(usize, BatchSummary)> {
+        file.read_exact(bytes, block.place.at).ok()?;
+        let mut found: Option<(usize, BatchSummary)> = None;
+        for (_, range) in block.framed_batches(bytes)?.into_iter().filter(|(id, _)| block.ids.contains(id)) {
+            let batch = &bytes[range.clone()];
+            let header = BatchHeader::parse(batch).ok().filter(|header| header.magic == ottla_records::MAGIC)?;
+            let start = found.map_or(range.start, |(start, _)| start);
+            // Only a block that fits is followed by another.
+            if found.is_some() && (range.end - start) as u64 > self.bytes_max {
+                break;
+            }
+            ottla_records::crc_matches(batch).then_some(())?;
+            if header.next_offset() > self.offsets.start {
+                let summary = verbatim_summary(found.map(|(_, summary)| summary), batch)?;
+                found = Some((start, (found.is_some() || self.may_begin_with(&header)).then_some(summary)?));
+            }
+        }
+        found
+    }
+
+    /// Verifies a block of one batch in pieces, since it may be large.
+    fn verify_batch(&self, block: &SealedBlock, file: &CachedFile, scratch: &mut [u8]) -> Option<BatchSummary> {
+        let length = block.place.length as usize;
+        let head = &mut scratch[..length.min(BLOCK_BYTES_MAX as usize)];
+        file.read_exact(head, block.place.at).ok()?;
+        let header = BatchHeader::parse(head).ok().filter(|header| self.may_begin_with(header))?;
+        let frame = BatchFrame { max_timestamp: header.max_timestamp, leader_epoch: header.leader_epoch };
+        let is_framed = header.magic == ottla_records::MAGIC
+            && (header.base_offset as u64, header.size_bytes()) == (block.first as u64, length)
+            && SealedBlock::of(block.first, block.place, frame).frames == block.frames;
+        let summary = verbatim_summary(None, head).filter(|_| is_framed)?;
+        let mut crc = checksum::of(&head[layout::ATTRIBUTES..]);
+        for at in (head.len()..length).step_by(BLOCK_BYTES_MAX as usize) {
+            let piece = &mut scratch[..(length - at).min(BLOCK_BYTES_MAX as usize)];
+            file.read_exact(piece, block.place.at + at as u64).ok()?;
+            crc = checksum::joined(crc, checksum::of(piece), piece.len());
+        }
+        (crc == header.crc).then_some(summary)
+    }
+
+    /// False for a batch that does not fit, or that may have no record from the first offset on.
+    fn may_begin_with(&self, header: &BatchHeader) -> bool {
+        let has_records = header.base_offset >= self.offsets.start
+            || (header.next_offset() > self.offsets.start && !gaps::is_sparse(header));
+        has_records && (self.at_least_one || header.size_bytes() as u64 <= self.bytes_max)
+    }
+}
+
+impl VerifiedRange for FileRange {
+    fn threads(&self) -> &Arc<SenderThreads> {
+        &self.watch.senders
+    }
+
+    fn transfer(&self, part: Range<usize>, transfer: &mut Transfer<'_>) -> Option<io::Result<usize>> {
+        let file = self.file.upgrade().filter(|_| self.watch.pending.env().now() < self.valid_until)?;
+        file.transfer(self.at + part.start as u64..self.at + part.end as u64, transfer)
+    }
+
+    fn is_stalled(&self) -> bool {
+        self.watch.pending.is_stalled()
+    }
+}

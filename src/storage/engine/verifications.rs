@@ -1,0 +1,63 @@
+//! The blocks that have passed their checksums recently. Pure: time is an argument.
+//!
+//! Invariant: a place names the same bytes for ever, because no file number is used twice.
+
+use std::collections::HashMap;
+use std::time::Duration;
+
+use foldhash::fast::RandomState;
+use tokio::time::Instant;
+
+use super::value_format::{FileNumber, ValuePlace};
+use crate::envelope;
+use ottla_records::{BatchHeader, BatchSummary, gaps};
+
+/// The longest time for which a verification is valid, and a deleted file stays open for the responses that use it.
+pub(super) const VALID_MAX: Duration = Duration::from_secs(60);
+/// The blocks in each of two generations: 7 GB of batches in 3 MB.
+const GENERATION_BLOCKS: usize = 28 << 10;
+
+/// What was found in a place, and when.
+#[derive(Clone, Copy)]
+pub(super) struct Verification {
+    pub summary: BatchSummary,
+    pub at: Instant,
+}
+
+#[derive(Default)]
+pub(super) struct Verifications {
+    /// The newer generation comes first.
+    generations: [HashMap<(FileNumber, u64), Verification, RandomState>; 2],
+    newest: Option<Instant>,
+}
+
+impl Verifications {
+    pub(super) fn add(&mut self, place: ValuePlace, verification: Verification) {
+        if self.generations[0].len() >= GENERATION_BLOCKS {
+            self.generations.swap(0, 1);
+            self.generations[0].clear();
+        }
+        self.generations[0].insert((place.file, place.at), verification);
+        self.newest = self.newest.max(Some(verification.at));
+    }
+
+    pub(super) fn find(&self, place: ValuePlace) -> Option<Verification> {
+        let found = self.generations.iter().find_map(|generation| generation.get(&(place.file, place.at)));
+        found.copied().filter(|found| found.summary.bytes == place.length)
+    }
+
+    /// Frees the memory once all have expired.
+    pub(super) fn expire(&mut self, now: Instant) {
+        if self.newest.is_some_and(|newest| now >= newest + VALID_MAX) {
+            *self = Verifications::default();
+        }
+    }
+}
+
+/// `before`, continued with the batch that begins with `head`. `None` if the batch cannot be sent as it is stored, or
+/// begins another leader epoch.
+pub(super) fn verbatim_summary(before: Option<BatchSummary>, head: &[u8]) -> Option<BatchSummary> {
+    let header = BatchHeader::parse(head).ok().filter(|_| !envelope::is_envelope(head) && !gaps::is_empty(head))?;
+    let has_same_epoch = before.is_none_or(|before| before.leader_epoch == header.leader_epoch);
+    has_same_epoch.then(|| BatchSummary::with(before, &header))
+}
