@@ -31,8 +31,8 @@ SUITES = [
     Suite("reads", "lagging, slow and stalled clients; damage behind the page cache; the memory limit with 64 CPUs",
           pytest_folder("reads"),
           covers="src/storage src/network src/partitions/fetch src/partitions/fetch.rs src/partitions/fetcher "
-                 "src/partitions/fetcher.rs src/base/memory src/base/memory.rs src/main.rs compat-tests/chaos/shim.c "
-                 "compat-tests/chaos/shims.py",
+                 "src/partitions/fetcher.rs src/base/memory src/base/memory.rs src/main.rs src/page-cache "
+                 "compat-tests/chaos/shim.c compat-tests/chaos/shims.py",
           extended=True,
           short=Part(cases="readers_of_15_mb stalled_senders erasure-plain-direct reuse-queued-buffered evicted-epoch "
                            "expired-records not_shrunk[encrypted] 64_cpus[256]")),

@@ -356,6 +356,12 @@ pub struct Connection {
     pub(super) sequence_gaps: SequenceGaps,
     /// See [`allow_deferred_records`].
     pub(super) sends_deferred_records: bool,
+    pub(super) has_follower_fetches: AtomicBool,
+}
+
+/// True if a replica fetches on `connection`.
+pub fn is_follower(connection: &Connection) -> bool {
+    connection.has_follower_fetches.load(Ordering::Relaxed)
 }
 
 /// Lets the responses on `connection` have deferred records. Its owner must send them as `ottla_wire::reply` describes.
@@ -405,6 +411,7 @@ impl Connection {
             retained_bytes: AtomicUsize::new(0),
             sequence_gaps: SequenceGaps::default(),
             sends_deferred_records: false,
+            has_follower_fetches: AtomicBool::new(false),
         }
     }
 

@@ -12,7 +12,7 @@ use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
 use ottla_base::varint::put_varint;
 use ottla_broker::fetch_session::FetchKey;
 use ottla_partitions::private_fields::DURABLE_ENDS_TAG;
-use ottla_partitions::{DeferredReads, Divergence};
+use ottla_partitions::{DeferredReads, Divergence, Read};
 use ottla_wire::reply::{Body, streamed_body};
 
 /// From this version on an answer names the leaders of partitions that are led elsewhere (KIP-951).
@@ -39,6 +39,20 @@ pub struct FetchedPartition {
 }
 
 impl FetchedPartition {
+    /// The part of a partition that was read.
+    pub(crate) fn of(key: FetchKey, read: Read) -> FetchedPartition {
+        FetchedPartition {
+            high_watermark: read.offsets.high_watermark,
+            last_stable: read.offsets.last_stable,
+            log_start: read.offsets.log_start,
+            aborted: read.aborted,
+            diverging: read.diverging,
+            preferred: read.preferred_replica,
+            batches: read.batches,
+            ..FetchedPartition::refused(key, ErrorCode::None)
+        }
+    }
+
     /// The part of a partition that cannot be read.
     pub fn refused(key: FetchKey, error: ErrorCode) -> FetchedPartition {
         FetchedPartition {
@@ -291,7 +305,12 @@ impl BodyWriter {
         }
         self.cut();
         self.add(batches);
-        self.streamed.extend(deferred.pieces.into_iter().map(ResponsePart::Deferred));
+        for piece in deferred.pieces {
+            match piece {
+                ResponsePart::Bytes(bytes) => self.add([bytes]),
+                ResponsePart::Deferred(_) => self.streamed.push(piece),
+            }
+        }
     }
 
     fn cut(&mut self) {

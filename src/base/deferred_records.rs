@@ -24,7 +24,7 @@ pub struct DeferredRecords {
 /// Reads batches again.
 pub trait RecordSource: Send + Sync {
     /// The batches, verified; `None` if they were deleted or changed, or cannot be read.
-    fn load(&self) -> BoxFuture<'_, Option<Vec<Bytes>>>;
+    fn load(&self, is_follower: bool) -> BoxFuture<'_, Option<Vec<Bytes>>>;
 }
 
 /// A range of a data file whose bytes were verified.
@@ -34,14 +34,15 @@ pub trait VerifiedRange: Send + Sync {
 
     /// Calls `transfer` with the file and the position of `part` in it. `None`, without a call, unless the verification
     /// is still valid and all of `part` is in the page cache.
-    fn transfer(&self, part: Range<usize>, transfer: &mut Transfer<'_>) -> Option<io::Result<usize>>;
+    fn transfer(&self, part: Range<usize>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>>;
 
-    /// True if reads of its data directory hang.
-    fn is_stalled(&self) -> bool;
+    /// True if a response that still has it must not go on: reads of its data directory hang, or its file was deleted
+    /// by an erasure or for lack of space.
+    fn is_revoked(&self) -> bool;
 }
 
 /// Reads or sends from a position of a file, and returns the number of bytes.
-pub type Transfer<'a> = dyn FnMut(&File, u64) -> io::Result<usize> + 'a;
+pub type FileTransfer<'a> = dyn FnMut(&File, u64) -> io::Result<usize> + 'a;
 
 /// A part of a response.
 #[derive(Clone, Debug)]

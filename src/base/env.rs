@@ -7,7 +7,7 @@
 #![allow(clippy::disallowed_methods, clippy::disallowed_types, reason = "this is the door")]
 
 mod aside;
-mod client_socket;
+pub mod client_socket;
 mod deferred;
 mod duplex;
 pub mod low_priority;
@@ -44,7 +44,6 @@ use crate::ids::{KafkaUuid, WallMillis};
 use crate::memory::{MemoryBudget, MemoryShares};
 use crate::system;
 
-pub use client_socket::{ClientListener, ClientSocket, ClientStream};
 pub use deferred::{deferring, notify_soon};
 pub use duplex::Duplex;
 pub use names::canonical_host_name;
@@ -551,6 +550,10 @@ impl KernelListener {
         let (stream, peer) = accepted.await?;
         stream.set_nodelay(true)?;
         system::limit_unsent_bytes(&stream, UNSENT_BYTES_MAX);
+        // Loopback has no link to congest, and the timers of BBR would take a third of the CPU time of a fetch.
+        if peer.ip().to_canonical().is_loopback() {
+            system::disable_pacing(&stream);
+        }
         Ok((stream, peer))
     }
 }

@@ -31,10 +31,12 @@ use linux as form;
 use portable as form;
 
 pub use figures::{DiskTraffic, MemoryLimit, VolumeSpace};
-pub(crate) use form::{MORE_FOLLOWS, limit_unsent_bytes, lower_thread_priority, set_low_water_mark, with_short_path};
+pub(crate) use form::{
+    MORE_FOLLOWS, disable_pacing, limit_unsent_bytes, lower_thread_priority, set_low_water_mark, with_short_path,
+};
 pub use form::{
-    advise_huge_pages, advise_random, boot_id, cached_pages, disk_traffic, forget_cached, memory_limit, open_direct,
-    prefetch, reserve_port, resident_bytes, volume_space,
+    advise_huge_pages, advise_sequential, boot_id, cached_pages, disk_traffic, forget_cached, memory_limit,
+    open_direct, prefetch, reserve_port, resident_bytes, volume_space,
 };
 pub use ottla_page_cache::CachedPages;
 pub use port::ReservedPort;

@@ -3,6 +3,7 @@
 use std::os::unix::process::CommandExt;
 use std::pin::pin;
 use std::process::{Command, ExitCode};
+use std::thread::available_parallelism;
 use std::time::Duration;
 
 use super::signals::Signals;
@@ -10,11 +11,16 @@ use super::{CLOSE_TIMEOUT, logging, refuse};
 use crate::api::loggers::ApplyFilter;
 use ottla_base::env::Env;
 use ottla_config::Loaded;
-use ottla_server::{AfterStop, Start, start_with_notice};
+use ottla_server::{AfterStop, Start, start_with_notice, workers_max};
 
 pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, signals: &Signals) -> ExitCode {
     let (filter, apply, flush_log) = logging::start();
-    let runtime = match tokio::runtime::Builder::new_multi_thread().enable_all().thread_name("ottla").build() {
+    let mut builder = tokio::runtime::Builder::new_multi_thread();
+    let workers_max = workers_max(&loaded.config);
+    if available_parallelism().is_ok_and(|processors| processors.get() > workers_max) {
+        builder.worker_threads(workers_max);
+    }
+    let runtime = match builder.enable_all().thread_name("ottla").build() {
         Ok(runtime) => runtime,
         Err(failure) => return refuse(&format!("cannot start the runtime: {failure}"), 1),
     };

@@ -390,11 +390,10 @@ metrics! {
     MEMORY_LIMIT Gauge "ottla_memory_limit_bytes" []
         "Memory limit of the broker: the smallest of ottla.memory.bytes, the machine's memory and the container limit.";
     MEMORY_SHARE Gauge "ottla_memory_share_bytes" ["kind"]
-        "Memory budget for each part of the broker, such as requests, responses or a cache. A cache can exceed its \
-         budget by borrowing unused memory.";
+        "Memory budget for each part of the broker, such as requests, responses or a cache.";
     MEMORY_USED Gauge "ottla_memory_used_bytes" ["kind"] "Memory in use for requests, responses, caches and state.";
     MEMORY_WAITING Gauge "ottla_memory_waiting_fetch_count" []
-        "Fetch requests waiting for memory to hold their responses.";
+        "Fetches of built-in services, such as the REST proxy, that are waiting for memory to hold their responses.";
     FULL_DIRECTORIES Gauge "ottla_full_log_directory_count" []
         "Data directories that reject writes because their free space is below ottla.disk.reserve.bytes.";
     STALLED_DIRECTORIES Gauge "ottla_stalled_log_directory_count" []

@@ -20,7 +20,7 @@ use super::stream::SharedStream;
 use super::{bursts, connection, opening};
 use ottla_api::authentication::SaslSession;
 use ottla_api::context::{Connection, allow_deferred_records};
-use ottla_base::env::{ClientListener, ClientStream};
+use ottla_base::env::client_socket::{ClientListener, ClientStream};
 
 /// Pause after an accept that failed, for example because the process has no file descriptor left.
 const ACCEPT_RETRY: Duration = Duration::from_millis(100);

@@ -7,7 +7,7 @@
 //! frame at a time may exceed the limit; that frame has to arrive soon.
 //!
 //! Slow clients can hold all of that for as long as they like. A frame that has to wait is therefore *lent* its memory
-//! once all of it is in the socket: how long it then takes depends on the broker alone. Loans have a limit of their own.
+//! once all of it is in the socket: how long it then takes depends on the broker alone. Loans have their own limit.
 //!
 //! Invariants: used = Σ charges; used ≤ limit + small frames + one piece or one loan per connection + one overdrawn
 //! frame. A charge is released when it is dropped.

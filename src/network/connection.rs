@@ -267,11 +267,15 @@ impl RequestReader<'_> {
             return std::future::pending().await;
         }
         let mut pause = Duration::from_millis(1);
-        while Arc::strong_count(&self.loan_token) > 1 || !self.stream.has_received(self.buffer.missing()) {
+        loop {
+            // While the disk holds up the loans, no socket's buffer is enlarged.
+            budget.may_lend().await;
+            if Arc::strong_count(&self.loan_token) == 1 && self.stream.has_received(self.buffer.missing()) {
+                return;
+            }
             self.shared.env.sleep(pause).await;
             pause = (2 * pause).min(ARRIVAL_PAUSE_MAX);
         }
-        budget.may_lend().await;
     }
 
     /// As [`RequestReader::read`], for a frame with a charge. A client that stalls while others wait counts as idle.

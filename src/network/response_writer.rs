@@ -1,13 +1,11 @@
 //! The writer of a connection. It awaits the reply at the head of the queue, adds those behind it that are ready, and
 //! writes them in one vectored write. Only the head is waited for, so a connection holds at most one large response.
 //!
-//! Invariant: a client that holds memory for which others wait is disconnected, unless it keeps reading.
+//! Invariant: a client whose requests hold memory for which others wait is disconnected, unless it keeps reading.
 
-use std::future::poll_fn;
 use std::io;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
-use std::task::Poll;
 use std::time::Duration;
 
 use bytes::Buf;
@@ -15,9 +13,9 @@ use bytes::Buf;
 use super::budget::{Charge, HOLDING_TIMEOUT};
 use super::replies::{PendingReply, PendingResponse, ReplyQueue};
 use super::state::NetworkState;
-use super::stream::SharedStream;
+use super::stream::{SharedStream, share_the_runtime};
 use super::streamed_response::StreamedResponse;
-use ottla_api::context::Connection;
+use ottla_api::context::{Connection, is_follower};
 use ottla_base::env::ReusedTimer;
 use ottla_wire::frame::WINDOW_BYTES_MAX;
 use ottla_wire::reply::{Outgoing, Response, streamed_parts};
@@ -96,7 +94,9 @@ impl ResponseWriter<'_> {
     async fn response(&mut self, answer: PendingResponse, charge: &Charge) -> Option<Response> {
         let mut response = match answer {
             PendingResponse::Now(response) => return Some(response),
-            PendingResponse::Later(response) if charge.bytes() <= WINDOW_BYTES_MAX => return response.await,
+            PendingResponse::Later(response) if charge.bytes() <= WINDOW_BYTES_MAX && !charge.is_overdrawn() => {
+                return response.await;
+            }
             PendingResponse::Later(response) => response,
         };
         loop {
@@ -125,8 +125,7 @@ impl ResponseWriter<'_> {
                 outgoing.advance(count);
             }
             if let Some(response) = streamed.take() {
-                let pool = connection.response_pool.get().unwrap_or(&shared.env.memory().consumers);
-                Box::pin(response.send(&shared.env, stream, pool)).await?;
+                Box::pin(response.send(&shared.env, stream, is_follower(connection))).await?;
             }
             // TLS buffers the last records while the socket is full.
             stream.flush().await
@@ -157,12 +156,9 @@ impl ResponseWriter<'_> {
                 self.stream.stats.idle_closed.add(1);
                 return Err(io::ErrorKind::TimedOut.into());
             }
-            let delays_fetches = || self.connection.response_pool.get().is_some_and(|pool| pool.waiting() > 0);
             if written - kept_up.1 >= WRITE_BYTES as u64 {
                 kept_up = (now, written);
-            } else if now - kept_up.0 >= STALL_TIMEOUT
-                && (delays_fetches() || charges.iter().any(Charge::delays_others))
-            {
+            } else if now - kept_up.0 >= STALL_TIMEOUT && charges.iter().any(Charge::delays_others) {
                 self.log_closing("the client is not reading its responses while other requests wait for memory");
                 return Err(io::ErrorKind::TimedOut.into());
             }
@@ -187,18 +183,4 @@ impl ReadyResponses {
     fn is_full(&self) -> bool {
         self.outgoing.remaining() >= WRITE_BYTES || self.outgoing.parts() >= WRITE_PARTS || self.streamed.is_some()
     }
-}
-
-/// Yields once; await it before a long copy. When a task wakes itself, the runtime runs other tasks first and wakes a
-/// second worker. Without that worker, no socket would be polled while this one is busy.
-async fn share_the_runtime() {
-    let mut has_yielded = false;
-    let once = poll_fn(|context| {
-        if std::mem::replace(&mut has_yielded, true) {
-            return Poll::Ready(());
-        }
-        context.waker().wake_by_ref();
-        Poll::Pending
-    });
-    once.await;
 }

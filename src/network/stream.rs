@@ -12,13 +12,15 @@ use std::net::SocketAddr;
 use std::pin::{Pin, pin};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::task::Poll;
 
 use bytes::BufMut;
 use parking_lot::Mutex;
 use tokio::io::{AsyncReadExt, AsyncWrite};
 
 use super::stats::ListenerStats;
-use ottla_base::env::{ClientSocket, ClientStream, Duplex};
+use ottla_base::env::Duplex;
+use ottla_base::env::client_socket::{ClientSocket, ClientStream};
 
 /// No mark is set for fewer missing bytes: they mostly arrive in one piece, which is not worth two system calls.
 const MARK_BYTES_MIN: usize = 8 * 1024;
@@ -136,9 +138,14 @@ impl SharedStream {
         self.written.load(Ordering::Relaxed)
     }
 
-    /// Ends the connection at once, although a blocked thread may still hold this.
-    pub(super) fn disconnect(&self) {
-        self.socket.iter().for_each(ClientSocket::disconnect);
+    /// See [`ClientSocket::abort`].
+    pub(super) fn abort(&self) {
+        self.socket.iter().for_each(ClientSocket::abort);
+    }
+
+    /// See [`ClientSocket::release_writer`].
+    pub(super) fn release_writer(&self) {
+        self.socket.iter().for_each(ClientSocket::release_writer);
     }
 
     pub(super) async fn flush(&self) -> io::Result<()> {
@@ -148,4 +155,18 @@ impl SharedStream {
     pub(super) async fn shutdown(&self) -> io::Result<()> {
         poll_fn(|context| Pin::new(&mut self.marked.lock().stream).poll_shutdown(context)).await
     }
+}
+
+/// Yields once; await it before a long copy. When a task wakes itself, the runtime runs other tasks first and wakes a
+/// second worker. Without that worker, no socket would be polled while this one is busy.
+pub(super) async fn share_the_runtime() {
+    let mut has_yielded = false;
+    let once = poll_fn(|context| {
+        if std::mem::replace(&mut has_yielded, true) {
+            return Poll::Ready(());
+        }
+        context.waker().wake_by_ref();
+        Poll::Pending
+    });
+    once.await;
 }

@@ -6,6 +6,7 @@
 //! Invariant: while memory is short, a connection that waits for its client keeps only a small part of what it read.
 
 use std::collections::VecDeque;
+use std::fs::File;
 use std::io::{self, IoSlice};
 use std::os::unix::fs::FileExt;
 use std::sync::Arc;
@@ -16,10 +17,10 @@ use futures_util::FutureExt;
 use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
 
-use super::stream::SharedStream;
+use super::stream::{SharedStream, share_the_runtime};
 use ottla_base::deferred_records::{DeferredRecords, ResponsePart, VerifiedRange};
 use ottla_base::env::{Env, SenderThreads};
-use ottla_base::memory::{RecordMemory, ResponsePool};
+use ottla_base::memory::RecordMemory;
 
 /// The most bytes of one `sendfile`. Their pages are looked up before each call.
 const SENT_BYTES_MAX: usize = 256 << 10;
@@ -29,7 +30,7 @@ const PIECE_BYTES: usize = 64 << 10;
 const READS_MAX: usize = 16;
 /// A client that takes nothing for this time keeps no more than a piece.
 const PARKED_AFTER: Duration = Duration::from_secs(5);
-/// How often a response that waits for a data directory checks whether that is stalled.
+/// How often a response that waits for a data directory checks whether a range was revoked.
 const CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// The most buffers that the kernel takes in one call.
 const SLICES_MAX: usize = 1024;
@@ -52,14 +53,15 @@ impl StreamedResponse {
         StreamedResponse { parts, sent: 0 }
     }
 
-    pub(super) async fn send(mut self, env: &Env, stream: &Arc<SharedStream>, pool: &ResponsePool) -> io::Result<()> {
+    pub(super) async fn send(mut self, env: &Env, stream: &Arc<SharedStream>, is_follower: bool) -> io::Result<()> {
         while let Some(first) = self.parts.front() {
             match (self.next_range(), first) {
                 (Some(range), _) => self = self.send_from_directory(env, stream, range).await?,
                 (None, ResponsePart::Bytes(_)) => self.write_buffers(stream).await?,
                 (None, ResponsePart::Deferred(records)) => {
-                    let count = send_loaded(env, stream, pool, records, self.sent).await?;
+                    let count = send_loaded(env, stream, is_follower, records, self.sent).await?;
                     self.advance(count);
+                    share_the_runtime().await;
                 }
             }
         }
@@ -68,10 +70,7 @@ impl StreamedResponse {
 
     /// The range of the next deferred records, if they have one and at most a header comes before them.
     fn next_range(&self) -> Option<Arc<dyn VerifiedRange>> {
-        self.parts.iter().take(3).find_map(|part| match part {
-            ResponsePart::Bytes(_) => None,
-            ResponsePart::Deferred(records) => Some(records.range.clone()),
-        })?
+        self.parts.iter().take(3).find(|part| matches!(part, ResponsePart::Deferred(_))).and_then(range_of)
     }
 
     /// Lets the threads of the range's directory send as much as they can.
@@ -84,10 +83,14 @@ impl StreamedResponse {
         let (report, mut outcome) = oneshot::channel();
         let shared = stream.clone();
         let threads = range.threads().clone();
-        let task = range.threads().spawn(Box::pin(async move {
+        // The socket keeps the pages of the ranges that were sent, so those count too.
+        let ranges: Vec<_> = self.parts.iter().filter_map(range_of).collect();
+        stream.release_writer();
+        let task = range.threads().spawn(async move {
             let sent = self.send_ranges(&shared, &threads).await;
+            shared.release_writer();
             let _ = report.send(sent.map(|()| self));
-        }));
+        });
         let mut sending = SendingTask { task, stream };
         loop {
             match env.timeout(CHECK_INTERVAL, &mut outcome).await {
@@ -95,7 +98,9 @@ impl StreamedResponse {
                     sending.task = None;
                     return outcome.map_err(io::Error::other)?;
                 }
-                None if range.is_stalled() => return Err(io::ErrorKind::TimedOut.into()),
+                None if ranges.iter().any(|range| range.is_revoked()) => {
+                    return Err(closing(stream, "the response has records of a deleted file or of a stalled disk"));
+                }
                 None => {}
             }
         }
@@ -104,19 +109,18 @@ impl StreamedResponse {
     /// Sends until the next records have no range in the directory of `threads`.
     async fn send_ranges(&mut self, stream: &SharedStream, threads: &Arc<SenderThreads>) -> io::Result<()> {
         let mut buffer = Vec::new();
-        while let Some(first) = self.parts.front_mut() {
-            let ResponsePart::Deferred(DeferredRecords { bytes, range: shortcut, .. }) = first else {
+        while let Some(first) = self.parts.front() {
+            let ResponsePart::Deferred(DeferredRecords { bytes, range, .. }) = first else {
                 self.write_buffers(stream).await?;
                 continue;
             };
-            let Some(range) = shortcut.as_ref().filter(|range| Arc::ptr_eq(range.threads(), threads)) else { break };
+            let Some(range) = range.as_ref().filter(|range| Arc::ptr_eq(range.threads(), threads)) else { break };
             let left = *bytes - self.sent;
             let transferred = if let Some(socket) = stream.plaintext_socket() {
-                let count = left.min(SENT_BYTES_MAX);
-                socket.writable().await?;
-                let sent =
-                    range.transfer(self.sent..self.sent + count, &mut |file, at| socket.try_send_file(file, at, count));
-                sent.map(|sent| sent.inspect(|count| stream.note_written(*count)))
+                let part = self.sent..self.sent + left.min(SENT_BYTES_MAX);
+                let mut send = |file: &File, at| socket.try_send_file(file, at, part.len());
+                let sent = socket.send_with(|| range.transfer(part.clone(), &mut send).transpose()).await;
+                sent.transpose().map(|sent| sent.inspect(|count| stream.note_written(*count)))
             } else {
                 buffer.resize(left.min(PIECE_BYTES), 0);
                 let read =
@@ -128,17 +132,25 @@ impl StreamedResponse {
             };
             match transferred {
                 Some(Ok(count @ 1..)) => self.advance(count),
-                Some(Err(error)) if error.kind() == io::ErrorKind::WouldBlock => {}
                 Some(Err(error))
                     if matches!(error.kind(), io::ErrorKind::BrokenPipe | io::ErrorKind::ConnectionReset) =>
                 {
                     return Err(error);
                 }
-                // Reading the records again verifies them, and reports a fault of the disk.
-                _ => *shortcut = None,
+                _ => self.forget_ranges(),
             }
         }
         Ok(())
+    }
+
+    /// Has all records read again, which verifies them and reports a fault of the disk. To read only the next ones
+    /// would reload evicted pages of the others, and those would then pass for verified.
+    fn forget_ranges(&mut self) {
+        for part in &mut self.parts {
+            if let ResponsePart::Deferred(records) = part {
+                records.range = None;
+            }
+        }
     }
 
     /// Writes some of the buffers that come first.
@@ -171,18 +183,16 @@ impl StreamedResponse {
 async fn send_loaded(
     env: &Env,
     stream: &SharedStream,
-    pool: &ResponsePool,
+    is_follower: bool,
     records: &DeferredRecords,
     from: usize,
 ) -> io::Result<usize> {
-    let Some(mut batches) = records.source.load().await else {
-        let why = "records were deleted, changed or unreadable before the client had received them";
-        tracing::info!(peer = %stream.peer, "connection closed: {why}");
-        return Err(io::Error::other(why));
+    let Some(mut batches) = records.source.load(is_follower).await else {
+        return Err(closing(stream, "records were deleted, changed or unreadable before the client had received them"));
     };
     let mut unsent = batches.pop_if(|last| last.len() == records.bytes).unwrap_or_else(|| batches.concat().into());
     drop(batches);
-    let mut memory = RecordMemory::new(pool);
+    let mut memory = RecordMemory::new(env.memory().pool(is_follower));
     memory.set(unsent.len());
     unsent.advance(from);
     let mut kept_max = PIECE_BYTES.max(records.bytes / READS_MAX);
@@ -211,11 +221,23 @@ async fn send_loaded(
     Ok(sent)
 }
 
+fn range_of(part: &ResponsePart) -> Option<Arc<dyn VerifiedRange>> {
+    match part {
+        ResponsePart::Bytes(_) => None,
+        ResponsePart::Deferred(records) => records.range.clone(),
+    }
+}
+
+fn closing(stream: &SharedStream, why: &'static str) -> io::Error {
+    tracing::info!(peer = %stream.peer, "connection closed: {why}");
+    io::Error::other(why)
+}
+
 impl Drop for SendingTask<'_> {
     fn drop(&mut self) {
         if let Some(task) = &self.task {
             task.abort();
-            self.stream.disconnect();
+            self.stream.abort();
         }
     }
 }

@@ -206,10 +206,6 @@ impl Script {
             "close" => DispatchOutcome::Close,
             "panic" => panic!("asked to"),
             "big" => DispatchOutcome::Now(answer(&vec![7; number])),
-            "consume" | "follow" => {
-                connection.response_pool.get_or_init(|| self.env.memory().pool(word == "follow").clone());
-                DispatchOutcome::Now(answer(&vec![7; number]))
-            }
             "sleep" => {
                 self.env.sleep(Duration::from_millis(number as u64)).await;
                 DispatchOutcome::Now(answer(text.as_bytes()))

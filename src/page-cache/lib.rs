@@ -51,7 +51,7 @@ impl CachedPages {
     }
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
     use std::os::unix::fs::FileExt;
 
@@ -60,6 +60,9 @@ mod tests {
     #[test]
     fn one_missing_page_is_noticed_wherever_it_lies() {
         const MIB: u64 = 1 << 20;
+        if std::env::consts::OS != "linux" {
+            return;
+        }
         let file = tempfile::tempfile().unwrap();
         // A hole that was never read is not cached, on any file system.
         file.write_all_at(&vec![1; 4 << 20], 0).unwrap();

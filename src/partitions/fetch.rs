@@ -6,8 +6,8 @@
 //! * The offsets of a follower's fetch acknowledge everything before them, once: in the first round. A follower that
 //!   fetches while it syncs acknowledges its durable ends instead.
 //! * A follower does not wait either if it has yet to learn of a high watermark (KIP-1166) or of a log start.
-//! * A *streamed* fetch, whose connection reads records as it sends them, never waits for memory. It returns ranges of
-//!   files where it can, and defers the batches that it cannot hold ([`deferred`]).
+//! * A *streamed* fetch, whose connection reads records as it sends them, never waits for memory. It gives a consumer
+//!   ranges of files where it can, and defers the batches that it cannot hold ([`deferred`]).
 //! * Any other round reads no more than the memory that it could reserve, and waits if there is none. A fetch that
 //!   waits for records holds no memory.
 //! * A round that has records stops reading from the disk after a second.
@@ -44,7 +44,7 @@ use ottla_config::Config;
 use ottla_metadata::ClusterImage;
 use ottla_records::BatchHeader;
 use ottla_records::gaps::STORED_BATCHES;
-use ottla_storage::engine::{IoClass, VerificationRules};
+use ottla_storage::engine::IoClass;
 
 /// The name of the replica selector that looks at racks, without its package.
 const RACK_AWARE: &str = "RackAwareReplicaSelector";
@@ -424,12 +424,9 @@ impl Fetch {
 
     /// Reads the round's next partition as ranges of files, if the fetch is streamed and on a blocking thread.
     fn read_ranges(&self, round: &mut FetchRound, partition: &Arc<Partition>, ask: &ReadRequest) -> Option<Read> {
-        // A replica would keep whatever it is sent.
-        let rules = VerificationRules {
-            valid_for: round.deadline.and(self.streamed)?,
-            uses_earlier: self.params.isolation != Isolation::LogEnd,
-        };
-        let (read, ranges) = partition.read_ranges(ask, rules)?;
+        // A replica would keep whatever it is sent, so it gets the very bytes that were verified.
+        let valid_for = round.deadline.and(self.streamed).filter(|_| self.params.isolation != Isolation::LogEnd)?;
+        let (read, ranges) = partition.read_ranges(ask, valid_for)?;
         round.deferred.insert(round.reads.len(), DeferredBatches::of_ranges(partition, ranges));
         Some(read)
     }

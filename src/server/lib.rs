@@ -55,6 +55,7 @@ use tokio::sync::watch;
 
 pub use admin::{AdminCommand, AdminResponse, SOCKET};
 pub use disks::SimulatedDisks;
+pub use memory::workers_max;
 pub use stopping::AfterStop;
 
 use ottla_api::{ServiceParts, Services, supported_features};

@@ -10,12 +10,29 @@ const REQUESTS: &str = "queued.max.request.bytes";
 const TAIL_CACHE: &str = "ottla.tail.cache.bytes";
 const COMPACTION: &str = "log.cleaner.dedupe.buffer.size";
 
-/// Divides the lower of `ottla.memory.bytes` and the limit of the machine, which a simulated broker does not have.
+/// The memory limit that each network thread requires, and the threads that any limit allows. Each keeps buffers for
+/// TLS, for decompression and in the allocator.
+const BYTES_PER_WORKER: u64 = 64 << 20;
+const WORKERS_MIN: usize = 4;
+
+/// The most network threads that the memory limit allows.
+pub fn workers_max(config: &Config) -> usize {
+    let workers = limit(config, ottla_storage::idle_memory::limit()).bytes / BYTES_PER_WORKER;
+    usize::try_from(workers).unwrap_or(usize::MAX).max(WORKERS_MIN)
+}
+
+/// The lower of `ottla.memory.bytes` and the limit of the machine, which a simulated broker does not have.
+fn limit(config: &Config, of_machine: Option<MemoryLimit>) -> MemoryLimit {
+    let set_bytes = u64::try_from(config.broker().ottla_memory_bytes).ok();
+    let by_setting = set_bytes.map(|bytes| MemoryLimit { bytes, source: LIMIT });
+    let assumed = MemoryLimit { bytes: ASSUMED_LIMIT_BYTES as u64, source: "assumed" };
+    by_setting.into_iter().chain(of_machine).min_by_key(|limit| limit.bytes).unwrap_or(assumed)
+}
+
+/// Divides the memory limit.
 pub(super) fn divide(env: &Env, config: &Config, of_machine: Option<MemoryLimit>) {
     let broker = config.broker();
-    let by_setting = u64::try_from(broker.ottla_memory_bytes).ok().map(|bytes| MemoryLimit { bytes, source: LIMIT });
-    let assumed = MemoryLimit { bytes: ASSUMED_LIMIT_BYTES as u64, source: "assumed" };
-    let limit = by_setting.into_iter().chain(of_machine).min_by_key(|limit| limit.bytes).unwrap_or(assumed);
+    let limit = limit(config, of_machine);
     let set = |key: &str, value: i64| usize::try_from(value).ok().filter(|_| config.is_set(key));
     let settings = MemorySettings {
         directories: broker.log_dirs.len(),

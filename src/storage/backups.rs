@@ -162,6 +162,8 @@ pub fn own_copies(folder: &Path) -> io::Result<()> {
 /// Copies a file with its modification time, by which a rebuild of the index tells the newer of two copies of a batch.
 pub fn copy_with_time(from: &Path, to: &Path) -> io::Result<()> {
     let modified = fs::metadata(from)?.modified()?;
+    // A faulty read may have left wrong bytes in the page cache.
+    ottla_base::system::forget_cached(&File::open(from)?)?;
     fs::copy(from, to)?;
     // Some network file systems cannot set times, and the copy is complete without.
     let _ = fs::File::open(to).and_then(|copy| copy.set_modified(modified));

@@ -363,7 +363,7 @@ def test_a_rebuilt_index_has_the_latest_values_of_a_compacted_topic(tmp_path: Pa
         cluster.create("table", {"retention.ms": "500000", "segment.ms": "1000"})
         cluster.create("ballast", {"retention.ms": "500000"})
         dropped = cluster.fill("table", 10, 2000)[0]
-        kept = cluster.fill("table", 20, 20_000)[0]
+        kept = cluster.fill("table", 20, 20_000)[-1]  # The first key is written again below.
         cluster.seal(cluster.fill("ballast", 100, 50_000)[-1])
         if stays_in_place:
             node.stop()

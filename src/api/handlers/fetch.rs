@@ -11,6 +11,7 @@
 //! * Not in Kafka: a consumer gets no stored batch without records. The version decides how (`fetch_gaps`).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use kafka_protocol::messages::FetchRequest;
@@ -74,6 +75,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let reader = (FetchReader::new(&ctx.principal, &image, &params), received_ms);
     ctx.connection.response_pool.get_or_init(|| services.env.memory().pool(is_follower).clone());
     if ctx.connection.sends_deferred_records {
+        ctx.connection.has_follower_fetches.store(is_follower, Ordering::Relaxed);
         stream_records(&mut plan, verification_time(&services.config.load()));
     }
     let ctx = ctx.clone();
@@ -101,7 +103,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         let image = services.metadata.image();
         let mut redirects = Redirects::new(&image, &ctx.connection.listener);
         let partitions = changed_streamed(&mut plan, reads, &mut deferred).into_iter().map(|(key, read)| match read {
-            Ok(read) => fetched(key, without_gaps(read, gap_format)),
+            Ok(read) => FetchedPartition::of(key, without_gaps(read, gap_format)),
             Err(error) => refused(version, key, error, &mut redirects),
         });
         let partitions = partitions.inspect(|partition| ctx.count_error(partition.error));
@@ -167,19 +169,6 @@ fn hosted(ctx: &Context, image: &ClusterImage, key: &FetchKey) -> Result<Arc<Par
 fn empty(version: i16, error: ErrorCode, session_id: i32, throttle_time_ms: i32) -> Body {
     let response = Fetched { throttle_time_ms, error, session_id, partitions: Vec::new(), nodes: Vec::new() };
     Body::from_parts(response.encode(version))
-}
-
-fn fetched(key: FetchKey, read: Read) -> FetchedPartition {
-    FetchedPartition {
-        high_watermark: read.offsets.high_watermark,
-        last_stable: read.offsets.last_stable,
-        log_start: read.offsets.log_start,
-        aborted: read.aborted,
-        diverging: read.diverging,
-        preferred: read.preferred_replica,
-        batches: read.batches,
-        ..FetchedPartition::refused(key, ErrorCode::None)
-    }
 }
 
 /// An error as the version knows it, with the leader of a partition that is led elsewhere.

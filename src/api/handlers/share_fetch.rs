@@ -10,14 +10,12 @@ use kafka_protocol::messages::ShareFetchRequest;
 
 use crate::context::Context;
 use crate::reply::Reply;
-use crate::share::{AcknowledgementBatch, ShareFetchAnswer, check_partition};
+use crate::share::{AcknowledgementBatch, AcquiredRecords, ShareFetchAnswer, acquire, check_partition};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::TopicIdPartition;
-use ottla_base::memory::{RecordMemory, Reservation};
 use ottla_broker::deadlines::millis;
 use ottla_broker::share::{
-    EPOCH_FINAL, EPOCH_INITIAL, ShareFetch, ShareMemberId, ShareSessionRequest, ShareTarget, SharedReads,
-    await_free_session, run_streamed,
+    EPOCH_FINAL, EPOCH_INITIAL, ShareFetch, ShareMemberId, ShareSessionRequest, ShareTarget, await_free_session,
 };
 use ottla_wire::bridge;
 use ottla_wire::reply::Body;
@@ -70,31 +68,17 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
     ctx.connection.response_pool.get_or_init(|| ctx.services.env.memory().consumers.clone());
     let ctx = ctx.clone();
     Reply::Later(Box::pin(async move {
-        let (acknowledged, (shared, memory)) = tokio::join!(acknowledged, acquire(&ctx, &fetch, &targets));
+        let (acknowledged, acquired) = tokio::join!(acknowledged, acquire(&ctx, &fetch, &targets));
+        let bytes = acquired.bytes();
+        let AcquiredRecords { shared, deferred, memory } = acquired;
         if is_final {
             ctx.services.share_groups.end_session(&member);
         }
-        let throttle_ms = if wait_ms > 0 { wait_ms } else { ctx.charge_fetch(bytes_of(&shared)) };
-        let answer = ShareFetchAnswer::new(&ctx, named, acknowledged, shared, (throttle_ms, settings.lock_ms));
-        if memory.is_some() {
-            return answer.encode().holding(memory);
-        }
-        let hosted = |id| Some(&targets.iter().find(|(target, _)| *target == id)?.1.as_ref().ok()?.partition);
-        answer.encode_streamed(RecordMemory::new(&ctx.services.env.memory().consumers), hosted)
+        let throttle_ms = if wait_ms > 0 { wait_ms } else { ctx.charge_fetch(bytes) };
+        ShareFetchAnswer::new(&ctx, named, acknowledged, shared, (throttle_ms, settings.lock_ms))
+            .encode_streamed(deferred)
+            .holding(memory)
     }))
-}
-
-/// The acquired records, and their memory unless the connection can defer them.
-async fn acquire(ctx: &Context, fetch: &ShareFetch, targets: &[ShareTarget]) -> (SharedReads, Option<Reservation>) {
-    let groups = &ctx.services.share_groups;
-    if targets.is_empty() {
-        return (SharedReads::new(), None);
-    }
-    if ctx.connection.sends_deferred_records {
-        return (run_streamed(fetch, groups, targets.to_vec()).await, None);
-    }
-    let (shared, memory) = fetch.run_reserved(groups, targets.to_vec()).await;
-    (shared, Some(memory))
 }
 
 /// A member that is refused a session would try again at once, so its response waits for a free one.
@@ -160,8 +144,4 @@ fn acknowledgements(request: ShareFetchRequest) -> Vec<(TopicIdPartition, Vec<Ac
         })
     });
     partitions.filter(|(_, batches)| !batches.is_empty()).collect()
-}
-
-fn bytes_of(shared: &SharedReads) -> usize {
-    shared.iter().filter_map(|(_, records)| records.as_ref().ok()).map(|records| records.bytes()).sum()
 }

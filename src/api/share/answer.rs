@@ -3,7 +3,6 @@
 //! Invariant: the bytes equal what the protocol crate would encode; a test compares them.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
 
 use bytes::{BufMut, Bytes};
 
@@ -13,10 +12,9 @@ use crate::fetch_body::BodyWriter;
 use crate::redirects::{Node, Redirects};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, LeaderEpoch, TopicIdPartition};
-use ottla_base::memory::RecordMemory;
 use ottla_broker::share::SharedReads;
 use ottla_partitions::share::AcquiredRange;
-use ottla_partitions::{DeferredBatches, DeferredReads, Partition};
+use ottla_partitions::{DeferredBatches, DeferredReads};
 use ottla_wire::reply::Body;
 
 /// A version of Fetch with the same lengths and tags.
@@ -87,22 +85,11 @@ impl ShareFetchAnswer {
         self.encode_with(DeferredReads::new())
     }
 
-    /// Encodes for a connection that sends deferred records. `hosted` finds a partition that has batches.
-    pub(crate) fn encode_streamed<'a>(
-        mut self,
-        mut memory: RecordMemory,
-        hosted: impl Fn(TopicIdPartition) -> Option<&'a Arc<Partition>>,
-    ) -> Body {
-        let mut deferred = DeferredReads::new();
-        for (at, (id, answer)) in self.partitions.iter_mut().enumerate().filter(|(_, it)| !it.1.batches.is_empty()) {
-            if !memory.try_add(answer.batches.iter().map(Bytes::len).sum())
-                && let Some(batches) = hosted(*id).and_then(|it| DeferredBatches::of_subset(it, &answer.batches))
-            {
-                deferred.insert(at, batches);
-                answer.batches = Vec::new();
-            }
-        }
-        self.encode_with(deferred).holding(memory)
+    /// The same, with the batches that some partitions have deferred.
+    pub(crate) fn encode_streamed(self, mut deferred: BTreeMap<TopicIdPartition, DeferredBatches>) -> Body {
+        let places = self.partitions.iter().enumerate();
+        let deferred = places.filter_map(|(at, (id, _))| Some((at, deferred.remove(id)?))).collect();
+        self.encode_with(deferred)
     }
 
     fn encode_with(self, deferred: DeferredReads) -> Body {

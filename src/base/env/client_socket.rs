@@ -1,21 +1,40 @@
 //! The TCP socket below a client's stream, for what a byte stream cannot do: to send from a file, and to see how much
 //! has arrived.
+//!
+//! The socket is registered for reading only. A writer that finds it full registers it with its own runtime, for as
+//! long as it writes. Otherwise each bit of free space would wake a network thread, only to wake the one that sends.
 
 use std::fs::File;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::net::{Shutdown, SocketAddr};
 use std::num::NonZeroUsize;
+use std::os::fd::AsFd;
 use std::pin::Pin;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
+use parking_lot::Mutex;
 use socket2::SockRef;
-use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf};
-use tokio::net::TcpStream;
-use tokio::net::tcp::{OwnedReadHalf, OwnedWriteHalf};
+use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::net::unix::pipe;
+use tokio::sync::{Semaphore, SemaphorePermit};
+use tokio::task::coop;
+use tokio::time::{Instant, Sleep};
 
 use super::{Duplex, Env, KernelListener, Listener};
 use crate::system;
+
+/// How long a writer without a second descriptor waits before it tries again. The pause doubles each time.
+const PAUSE_MIN: Duration = Duration::from_millis(1);
+const PAUSE_MAX: Duration = Duration::from_secs(1);
+
+/// Second descriptors may take a sixteenth of the limit, so that slow clients leave enough for data files.
+static SECOND_DESCRIPTORS: LazyLock<Semaphore> = LazyLock::new(|| {
+    let count = system::open_files_limit().and_then(|limit| usize::try_from(limit / 16).ok());
+    Semaphore::new(count.unwrap_or(usize::MAX).min(Semaphore::MAX_PERMITS))
+});
 
 /// A listener for Kafka clients.
 pub struct ClientListener(AnyListener);
@@ -32,13 +51,22 @@ pub struct ClientStream {
     pub socket: Option<ClientSocket>,
 }
 
-/// Cheap to clone. The socket closes with its last clone and its stream.
+/// Cheap to clone. The socket closes with its last clone.
 #[derive(Clone)]
-pub struct ClientSocket(Arc<OwnedWriteHalf>);
+pub struct ClientSocket(Arc<SharedSocket>);
 
-struct SplitStream {
-    reading: OwnedReadHalf,
-    socket: ClientSocket,
+struct SharedSocket {
+    /// Tokio's only type that is registered for reading alone, and reads into uninitialized memory.
+    reading: pipe::Receiver,
+    writing: Mutex<Option<SpaceWait>>,
+}
+
+/// How a writer learns that a full socket has space.
+enum SpaceWait {
+    /// A second descriptor, since a runtime accepts each only once.
+    Registered { writing: pipe::Sender, _permit: SemaphorePermit<'static> },
+    /// No descriptor is available.
+    Polling { timer: Pin<Box<Sleep>>, pause: Duration },
 }
 
 impl ClientListener {
@@ -59,10 +87,9 @@ impl ClientListener {
             }
             AnyListener::Kernel(listener) => {
                 let (stream, peer) = listener.accept_tcp().await?;
-                let (reading, writing) = stream.into_split();
-                let socket = ClientSocket(Arc::new(writing));
-                let stream = Box::new(SplitStream { reading, socket: socket.clone() });
-                Ok((ClientStream { stream, socket: Some(socket) }, peer))
+                let reading = pipe::Receiver::from_owned_fd_unchecked(stream.into_std()?.into())?;
+                let socket = ClientSocket(Arc::new(SharedSocket { reading, writing: Mutex::default() }));
+                Ok((ClientStream { stream: Box::new(socket.clone()), socket: Some(socket) }, peer))
             }
         }
     }
@@ -77,64 +104,119 @@ impl ClientListener {
 }
 
 impl ClientSocket {
-    /// Waits until a write may succeed.
-    pub async fn writable(&self) -> io::Result<()> {
-        std::future::poll_fn(|context| self.tcp().poll_write_ready(context)).await
+    /// Calls `send` until it no longer fails with `WouldBlock`, and waits for space in the socket in between.
+    pub async fn send_with<T>(&self, mut send: impl FnMut() -> io::Result<T>) -> io::Result<T> {
+        poll_fn(|context| self.poll_send(context, &mut send)).await
     }
 
-    /// Sends up to `bytes` of `file` from `at` on, without copying them. Fails with `WouldBlock` if the socket is full.
+    /// Sends up to `bytes` of `file` from `at` on, without copying them. Call it from [`ClientSocket::send_with`].
     pub fn try_send_file(&self, file: &File, at: u64, bytes: usize) -> io::Result<usize> {
         let Some(length) = NonZeroUsize::new(bytes) else { return Ok(0) };
-        let at = usize::try_from(at).map_err(io::Error::other)?;
-        self.tcp().try_io(Interest::WRITABLE, || SockRef::from(self.tcp()).sendfile(file, at, Some(length)))
+        self.socket().sendfile(file, usize::try_from(at).map_err(io::Error::other)?, Some(length))
     }
 
     /// Writes bytes that more will follow at once, so that they need no packet of their own.
     pub async fn write_prefix(&self, slices: &[IoSlice<'_>]) -> io::Result<usize> {
-        let send = || SockRef::from(self.tcp()).send_vectored_with_flags(slices, system::MORE_FOLLOWS);
-        std::future::poll_fn(|context| self.poll_send(context, || self.tcp().try_io(Interest::WRITABLE, send))).await
+        self.send_with(|| self.socket().send_vectored_with_flags(slices, system::MORE_FOLLOWS)).await
+    }
+
+    /// Ends the registration of the last writer. Call it before another runtime writes.
+    pub fn release_writer(&self) {
+        self.0.writing.lock().take();
     }
 
     /// The bytes that have arrived and are not read yet.
     pub fn unread_bytes(&self) -> usize {
-        rustix::io::ioctl_fionread(self.tcp()).map_or(0, |bytes| bytes as usize)
+        rustix::io::ioctl_fionread(&self.0.reading).map_or(0, |bytes| bytes as usize)
     }
 
-    /// Ends the connection, although a blocked thread may still hold the socket.
-    pub fn disconnect(&self) {
-        let _ = SockRef::from(self.tcp()).shutdown(Shutdown::Both);
+    /// Ends the connection, although a blocked thread may still hold the socket. What it has not sent is discarded.
+    pub fn abort(&self) {
+        let _ = self.socket().set_linger(Some(std::time::Duration::ZERO));
+        let _ = self.socket().shutdown(Shutdown::Both);
     }
 
-    fn tcp(&self) -> &TcpStream {
-        (*self.0).as_ref()
+    fn socket(&self) -> SockRef<'_> {
+        SockRef::from(&self.0.reading)
     }
 
-    fn poll_send(&self, context: &mut Context<'_>, send: impl Fn() -> io::Result<usize>) -> Poll<io::Result<usize>> {
+    fn poll_send<T>(&self, context: &mut Context<'_>, mut send: impl FnMut() -> io::Result<T>) -> Poll<io::Result<T>> {
+        let progress = ready!(coop::poll_proceed(context));
+        // Space that appears from now on is news, and wakes this task.
+        let _ = self.poll_space(context)?;
         loop {
-            ready!(self.tcp().poll_write_ready(context))?;
             match send() {
                 Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
-                sent => return Poll::Ready(sent),
+                sent => {
+                    progress.made_progress();
+                    self.0.writing.lock().take_if(|wait| matches!(wait, SpaceWait::Polling { .. }));
+                    return Poll::Ready(sent);
+                }
+            }
+            self.0.writing.lock().get_or_insert_with(|| {
+                let polling =
+                    || SpaceWait::Polling { timer: Box::pin(tokio::time::sleep(PAUSE_MIN)), pause: PAUSE_MIN };
+                self.register().unwrap_or_else(polling)
+            });
+            ready!(self.poll_space(context))?;
+        }
+    }
+
+    fn register(&self) -> Option<SpaceWait> {
+        let permit = SECOND_DESCRIPTORS.try_acquire().ok()?;
+        let descriptor = self.0.reading.as_fd().try_clone_to_owned().ok()?;
+        Some(SpaceWait::Registered {
+            writing: pipe::Sender::from_owned_fd_unchecked(descriptor).ok()?,
+            _permit: permit,
+        })
+    }
+
+    /// Takes the news that the socket has space, or may have.
+    fn poll_space(&self, context: &mut Context<'_>) -> Poll<io::Result<()>> {
+        match &mut *self.0.writing.lock() {
+            Some(SpaceWait::Registered { writing, .. }) => writing.poll_write_ready(context).map_ok(|()| {
+                _ = writing.try_io(|| Err::<(), _>(io::ErrorKind::WouldBlock.into()));
+            }),
+            Some(SpaceWait::Polling { timer, pause }) => {
+                ready!(timer.as_mut().poll(context));
+                *pause = (*pause * 2).min(PAUSE_MAX);
+                timer.as_mut().reset(Instant::now() + *pause);
+                Poll::Ready(Ok(()))
+            }
+            None => Poll::Ready(Ok(())),
+        }
+    }
+}
+
+impl Duplex for ClientSocket {
+    fn set_low_water_mark(&self, bytes: usize) -> io::Result<()> {
+        system::set_low_water_mark(&self.0.reading, bytes)
+    }
+}
+
+impl AsyncRead for ClientSocket {
+    fn poll_read(self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let reading = &self.0.reading;
+        loop {
+            ready!(reading.poll_read_ready(context))?;
+            let mut outcome = Err(io::ErrorKind::WouldBlock.into());
+            // A short read has emptied the socket. Saying so saves the call that would find out.
+            let _ = reading.try_io(|| {
+                outcome = reading.try_read_buf(into);
+                let is_short = matches!(outcome, Ok(1..)) && into.remaining() > 0;
+                if is_short { Err(io::ErrorKind::WouldBlock.into()) } else { Ok(()) }
+            });
+            match outcome {
+                Err(error) if error.kind() == io::ErrorKind::WouldBlock => {}
+                outcome => return Poll::Ready(outcome.map(drop)),
             }
         }
     }
 }
 
-impl Duplex for SplitStream {
-    fn set_low_water_mark(&self, bytes: usize) -> io::Result<()> {
-        system::set_low_water_mark(self.socket.tcp(), bytes)
-    }
-}
-
-impl AsyncRead for SplitStream {
-    fn poll_read(mut self: Pin<&mut Self>, context: &mut Context<'_>, into: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        Pin::new(&mut self.reading).poll_read(context, into)
-    }
-}
-
-impl AsyncWrite for SplitStream {
+impl AsyncWrite for ClientSocket {
     fn poll_write(self: Pin<&mut Self>, context: &mut Context<'_>, bytes: &[u8]) -> Poll<io::Result<usize>> {
-        self.socket.poll_send(context, || self.socket.tcp().try_write(bytes))
+        self.poll_send(context, || self.socket().send(bytes))
     }
 
     fn poll_write_vectored(
@@ -142,7 +224,7 @@ impl AsyncWrite for SplitStream {
         context: &mut Context<'_>,
         slices: &[IoSlice<'_>],
     ) -> Poll<io::Result<usize>> {
-        self.socket.poll_send(context, || self.socket.tcp().try_write_vectored(slices))
+        self.poll_send(context, || self.socket().send_vectored(slices))
     }
 
     fn is_write_vectored(&self) -> bool {
@@ -150,10 +232,11 @@ impl AsyncWrite for SplitStream {
     }
 
     fn poll_flush(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
+        self.release_writer();
         Poll::Ready(Ok(()))
     }
 
     fn poll_shutdown(self: Pin<&mut Self>, _: &mut Context<'_>) -> Poll<io::Result<()>> {
-        Poll::Ready(SockRef::from(self.socket.tcp()).shutdown(Shutdown::Write))
+        Poll::Ready(self.socket().shutdown(Shutdown::Write))
     }
 }

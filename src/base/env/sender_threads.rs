@@ -1,40 +1,63 @@
 //! The threads on which a data directory's files are sent to clients, so that a disk that hangs blocks no other thread.
 //!
-//! They only poll: sockets and timers stay with the runtime that created them.
+//! Each waits for its own sockets. A runtime of several threads would wake a second one for every socket.
 
+use std::io;
 use std::num::NonZero;
-use std::sync::OnceLock;
 use std::thread::available_parallelism;
 
-use tokio::runtime::{Builder, Runtime};
+use parking_lot::Mutex;
+use tokio::runtime::{Builder, Handle};
+use tokio::sync::oneshot;
 use tokio::task::JoinHandle;
-
-use super::BoxFuture;
 
 /// Each sends several GB per second.
 const THREADS_MAX: usize = 8;
 
-/// They start with their first task, and end when this is dropped.
-#[derive(Default)]
-pub struct SenderThreads(OnceLock<Option<Runtime>>);
+/// They start as they are needed, and end when this is dropped.
+pub struct SenderThreads {
+    count_max: usize,
+    threads: Mutex<Vec<SenderThread>>,
+}
+
+struct SenderThread {
+    runtime: Handle,
+    _running: oneshot::Sender<()>,
+}
+
+impl Default for SenderThreads {
+    fn default() -> SenderThreads {
+        let count_max = available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX);
+        SenderThreads { count_max, threads: Mutex::default() }
+    }
+}
 
 impl SenderThreads {
-    /// Runs `task`; `None` if no thread can be started.
-    pub fn spawn(&self, task: BoxFuture<'static, ()>) -> Option<JoinHandle<()>> {
-        Some(self.0.get_or_init(start).as_ref()?.spawn(task))
-    }
-}
-
-fn start() -> Option<Runtime> {
-    let threads = available_parallelism().map_or(1, NonZero::get).min(THREADS_MAX);
-    let runtime = Builder::new_multi_thread().worker_threads(threads).thread_name("ottla-send").build();
-    runtime.inspect_err(|error| tracing::warn!(%error, "cannot start the threads that send data files")).ok()
-}
-
-impl Drop for SenderThreads {
-    fn drop(&mut self) {
-        if let Some(runtime) = self.0.take().flatten() {
-            runtime.shutdown_background();
+    /// Runs `task` on the thread with the fewest tasks; `None` if no thread can be started.
+    pub fn spawn(&self, task: impl Future<Output = ()> + Send + 'static) -> Option<JoinHandle<()>> {
+        let tasks = |thread: &SenderThread| thread.runtime.metrics().num_alive_tasks();
+        let mut threads = self.threads.lock();
+        if threads.len() < self.count_max && threads.iter().all(|thread| tasks(thread) > 0) {
+            let failed = |error: &io::Error| tracing::warn!(%error, "cannot start a thread that sends data files");
+            threads.extend(start().inspect_err(failed).ok());
         }
+        let runtime = threads.iter().min_by_key(|thread| tasks(thread))?.runtime.clone();
+        drop(threads);
+        Some(runtime.spawn(task))
     }
+}
+
+fn start() -> io::Result<SenderThread> {
+    let (running, ended) = oneshot::channel();
+    let (report, started) = std::sync::mpsc::sync_channel(1);
+    std::thread::Builder::new().name("ottla-send".into()).spawn(move || {
+        match Builder::new_current_thread().enable_all().build() {
+            Ok(runtime) => {
+                let _ = report.send(Ok(runtime.handle().clone()));
+                let _ = runtime.block_on(ended);
+            }
+            Err(error) => _ = report.send(Err(error)),
+        }
+    })?;
+    Ok(SenderThread { runtime: started.recv().map_err(io::Error::other)??, _running: running })
 }

@@ -2,10 +2,11 @@
 //!
 //! A fetch of a network client never waits here ([`RecordMemory`]): records that it cannot hold are read again while
 //! they are sent. A fetch from inside the broker needs all its records at once. It reserves before it reads, reads no
-//! more than it got, and waits in the order of arrival if not even the least is free.
+//! more than it got, and waits in the order of arrival if not even the least is free. Network clients take at most half
+//! of the pool from it, however much they hold.
 //!
-//! Invariants: used = Σ reservations. Small reservations are always granted, because the number of connections bounds
-//! them. A fetch holds nothing while it waits.
+//! Invariants: used + streamed = Σ reservations. Small reservations are always granted, because the number of
+//! connections bounds them. A fetch holds nothing while it waits.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
@@ -32,6 +33,8 @@ pub struct ResponsePool(Arc<Mutex<PoolState>>);
 pub struct Reservation {
     pool: ResponsePool,
     bytes: usize,
+    /// It is a [`RecordMemory`].
+    is_streamed: bool,
 }
 
 /// The memory of records that can be read again. It is granted at once or not at all.
@@ -41,6 +44,8 @@ pub struct RecordMemory(Reservation);
 struct PoolState {
     size: usize,
     used: usize,
+    /// What network clients hold. It is not part of `used`.
+    streamed: usize,
     /// Reservations of more than zero bytes.
     holders: usize,
     /// The size of a batch that has lately exceeded its reservation. It fades with each reservation.
@@ -92,7 +97,7 @@ impl ResponsePool {
     /// Reserves the share of a fetch with these `min_bytes` and `max_bytes`, if that takes no waiting.
     fn try_reserve(&self, bytes_min: usize, bytes_max: usize) -> Option<Reservation> {
         let bytes = self.0.lock().take_in_turn(Wish::of(0, bytes_min, bytes_max))?;
-        Some(Reservation { pool: self.clone(), bytes })
+        Some(Reservation { pool: self.clone(), bytes, is_streamed: false })
     }
 
     /// Waits for the share of a fetch with these `min_bytes` and `max_bytes`, and at least for `batch_bytes`.
@@ -101,7 +106,7 @@ impl ResponsePool {
         let granted = {
             let mut state = self.0.lock();
             if let Some(bytes) = state.take_in_turn(wish) {
-                return Reservation { pool: self.clone(), bytes };
+                return Reservation { pool: self.clone(), bytes, is_streamed: false };
             }
             let (grant, granted) = oneshot::channel();
             state.waiting.push_back((wish, grant));
@@ -112,7 +117,8 @@ impl ResponsePool {
 
     /// Bytes that are reserved.
     pub fn used(&self) -> usize {
-        self.0.lock().used
+        let state = self.0.lock();
+        state.used + state.streamed
     }
 
     /// Fetches that wait.
@@ -129,7 +135,7 @@ impl ResponsePool {
     fn serve_waiting(&self) {
         loop {
             let Some((bytes, grant)) = self.0.lock().take_for_next() else { return };
-            if let Err(mut unwanted) = grant.send(Reservation { pool: self.clone(), bytes }) {
+            if let Err(mut unwanted) = grant.send(Reservation { pool: self.clone(), bytes, is_streamed: false }) {
                 // Its destructor would recurse, once for each fetch that has gone.
                 self.0.lock().change(std::mem::take(&mut unwanted.bytes), 0);
             }
@@ -168,7 +174,11 @@ impl Reservation {
         }
         let has_waiting = {
             let mut state = self.pool.0.lock();
-            state.change(std::mem::replace(&mut self.bytes, bytes), bytes);
+            let before = std::mem::replace(&mut self.bytes, bytes);
+            match self.is_streamed {
+                true => state.streamed = state.streamed - before + bytes,
+                false => state.change(before, bytes),
+            }
             !state.waiting.is_empty()
         };
         if has_waiting {
@@ -186,23 +196,24 @@ impl Drop for Reservation {
 impl RecordMemory {
     /// Holds nothing yet.
     pub fn new(pool: &ResponsePool) -> RecordMemory {
-        RecordMemory(Reservation { pool: pool.clone(), bytes: 0 })
+        RecordMemory(Reservation { pool: pool.clone(), bytes: 0, is_streamed: true })
     }
 
     /// What responses that wait for their clients may still take. They get half of the pool. The other half is for
     /// records that are being sent, and for fetches from inside the broker.
     pub fn available_bytes(&self) -> usize {
         let state = self.0.pool.0.lock();
-        (state.size / 2).saturating_sub(state.used)
+        (state.size / 2).saturating_sub(state.streamed)
     }
 
     /// Takes `bytes` more, if they are available or the total stays small.
     pub fn try_add(&mut self, bytes: usize) -> bool {
         let total = self.0.bytes + bytes;
         let mut state = self.0.pool.0.lock();
-        let fits = total <= SMALL_BYTES || (state.used + bytes <= state.size / 2 && state.waiting.is_empty());
+        let fits = total <= SMALL_BYTES || state.streamed + bytes <= state.size / 2;
         if fits {
-            state.change(std::mem::replace(&mut self.0.bytes, total), total);
+            state.streamed += bytes;
+            self.0.bytes = total;
         }
         fits
     }
@@ -215,7 +226,7 @@ impl RecordMemory {
     /// True if holders should give up what they can.
     pub fn is_short(&self) -> bool {
         let state = self.0.pool.0.lock();
-        state.used > state.size || !state.waiting.is_empty()
+        state.used + state.streamed > state.size
     }
 
     /// The reservation, for the response to keep.
@@ -244,11 +255,12 @@ impl PoolState {
     }
 
     fn take(&mut self, wish: Wish) -> Option<usize> {
-        let free = self.size.saturating_sub(self.used);
+        let size = self.size - self.streamed.min(self.size / 2);
+        let free = size.saturating_sub(self.used);
         // A reservation that is too small for the first batch costs a second read.
         let needed = wish.needed.max(self.large_batch_bytes.min(wish.most));
         // A batch that is larger than the pool cannot wait for it to be empty: small reservations never pause.
-        if wish.most > SMALL_BYTES && free < needed.min(self.size / 4 * 3) {
+        if wish.most > SMALL_BYTES && free < needed.min(size / 4 * 3) {
             return None;
         }
         let share = (self.size / 2).min(SHARED_BYTES_MAX) / (self.holders + self.waiting.len() + 1);

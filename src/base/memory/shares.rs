@@ -2,7 +2,7 @@
 //!
 //! The program and each data directory need a fixed amount. An eighth of the rest is left to the allocator, which
 //! returns freed pages late. Each use gets its weight of the remainder, but no more than it has a use for, and
-//! sorting may use half of what is then left. A setting takes the place of a weight, and may take up to half of the
+//! sorting also gets half of what is then left. A setting takes the place of a weight, and may take up to half of the
 //! other shares.
 //!
 //! Invariant: fixed amounts + Σ shares ≤ limit, unless the fixed amounts are above three quarters of the limit.
@@ -89,14 +89,15 @@ impl MemoryShares {
             claim(2, 2 * 64 * MIB, None),
             claim(2, 256 * MIB, None),
             claim(3, directories * 64 * MIB, of_all(settings.tail_cache_bytes)),
+            claim(4, directories * 64 * MIB, None),
             // The setting can be raised while the broker runs, so the share does not end at its default.
             claim(2, usize::MAX, settings.compaction_bytes.filter(|bytes| *bytes > available / 14)),
             claim(3, THREADS_MAX * THREAD_BYTES, None),
         ];
         let granted = grant(available, claims);
         let spare = available.saturating_sub(granted.iter().sum());
-        let sorting = (spare / 2).min(directories * SORTING_BYTES_MAX);
-        let [requests, writes, consumers, followers, fetchers, tail, compaction, threads] = granted;
+        let [requests, writes, consumers, followers, fetchers, tail, sorting, compaction, threads] = granted;
+        let sorting = (sorting + spare / 2).min(directories * SORTING_BYTES_MAX);
         MemoryShares {
             limit_bytes,
             request_bytes: (requests / 4 * 3).min(settings.request_bytes.unwrap_or(usize::MAX)),
@@ -113,8 +114,8 @@ impl MemoryShares {
     }
 }
 
-/// The batches that each data directory may hold until they are sorted: half of what no other use claims. It is no
-/// field, because [`MemoryShares`] is exported.
+/// The batches that each data directory may hold until they are sorted. It is no field, because
+/// [`MemoryShares`] is exported.
 pub fn sorting_bytes(shares: &MemoryShares) -> usize {
     shares.grown_cache_bytes.saturating_sub(shares.tail_cache_bytes)
 }
@@ -193,6 +194,7 @@ mod tests {
         assert_eq!((shares.request_bytes.div_ceil(MIB), shares.blocking_threads), (512, THREADS_MAX));
         assert!(shares.compaction_bytes > 128 * MIB);
         assert_eq!(sorting_bytes(&shares), SORTING_BYTES_MAX);
+        assert!(sorting_bytes(&MemoryShares::of(1 << 30, &MemorySettings::default())) > 64 * MIB);
     }
 
     #[test]

@@ -6,7 +6,7 @@ use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::num::NonZeroU64;
 use std::ops::Range;
-use std::os::fd::AsRawFd;
+use std::os::fd::{AsFd, AsRawFd};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 use std::sync::LazyLock;
@@ -66,9 +66,9 @@ pub fn cached_pages(file: &File, bytes: u64) -> Option<CachedPages> {
     CachedPages::of(file, bytes)
 }
 
-/// Turns off the kernel's read-ahead for `file`. It is only an optimisation, so a refusal is ignored.
-pub fn advise_random(file: &File) {
-    let _ = fadvise(file, 0, None, Advice::Random);
+/// Doubles the kernel's read-ahead for `file`.
+pub fn advise_sequential(file: &File) {
+    let _ = fadvise(file, 0, None, Advice::Sequential);
 }
 
 /// Starts reading `range` into the page cache. The read that needs it reports any error.
@@ -120,7 +120,7 @@ pub(crate) fn lower_thread_priority() {
 }
 
 /// Sets `SO_RCVLOWAT`.
-pub(crate) fn set_low_water_mark(stream: &TcpStream, bytes: usize) -> io::Result<()> {
+pub(crate) fn set_low_water_mark(stream: &impl AsFd, bytes: usize) -> io::Result<()> {
     if !*HAS_LOW_WATER_MARK {
         return Err(io::ErrorKind::Unsupported.into());
     }
@@ -130,6 +130,11 @@ pub(crate) fn set_low_water_mark(stream: &TcpStream, bytes: usize) -> io::Result
 /// Sets `TCP_NOTSENT_LOWAT`. A kernel without this option only buffers more.
 pub(crate) fn limit_unsent_bytes(stream: &TcpStream, bytes: u32) {
     let _ = SockRef::from(stream).set_tcp_notsent_lowat(bytes);
+}
+
+/// Selects a congestion control that does not pace packets. If that is not permitted, the default stays.
+pub(crate) fn disable_pacing(stream: &TcpStream) {
+    let _ = SockRef::from(stream).set_tcp_congestion(b"reno");
 }
 
 /// Calls `open` with a path to the socket `path` that fits into an address: a longer one leads through a descriptor of

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io;
 use std::ops::Range;
+use std::os::fd::AsFd;
 use std::path::Path;
 
 use memmap2::MmapMut;
@@ -41,8 +42,8 @@ pub fn cached_pages(_file: &File, _bytes: u64) -> Option<CachedPages> {
     None
 }
 
-/// Does nothing: the kernel reads ahead as it sees fit.
-pub fn advise_random(_file: &File) {}
+/// Does nothing: the read-ahead keeps its size.
+pub fn advise_sequential(_file: &File) {}
 
 /// Does nothing: ranges are read one after the other.
 pub fn prefetch(_file: &File, _range: Range<u64>) {}
@@ -97,12 +98,15 @@ pub fn reserve_port() -> io::Result<ReservedPort> {
 pub(crate) fn lower_thread_priority() {}
 
 /// Unsupported, so a reader is woken for every segment.
-pub(crate) fn set_low_water_mark(_stream: &TcpStream, _bytes: usize) -> io::Result<()> {
+pub(crate) fn set_low_water_mark(_stream: &impl AsFd, _bytes: usize) -> io::Result<()> {
     Err(io::ErrorKind::Unsupported.into())
 }
 
 /// Does nothing: the socket buffers as much as its send buffer holds.
 pub(crate) fn limit_unsent_bytes(_stream: &TcpStream, _bytes: u32) {}
+
+/// Does nothing: the congestion control cannot be selected.
+pub(crate) fn disable_pacing(_stream: &TcpStream) {}
 
 /// Calls `open` with a path to the socket `path` that fits into an address: a longer one leads through a symbolic link
 /// to its folder, which exists during the call.

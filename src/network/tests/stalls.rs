@@ -3,35 +3,21 @@
 use super::*;
 
 #[tokio::test(start_paused = true)]
-async fn a_client_that_does_not_read_is_closed_only_when_fetches_wait_for_memory() {
-    let world = world(limits()).await;
-    let mut client = world.client().await;
-    client.send(b"consume 1000000").await;
-    world.env.sleep(Duration::from_secs(60)).await;
+async fn a_client_that_stalls_in_a_large_request_is_closed_only_when_others_wait_for_memory() {
+    let world = world(NetworkLimits { in_flight_bytes_max: 1_000_000, ..limits() }).await;
+    let mut stalled = world.client().await;
+    stalled.stream.write_all(&[&900_000u32.to_be_bytes()[..], &[b' '; 800_000]].concat()).await.unwrap();
+    world.env.sleep(Duration::from_secs(100)).await;
     assert_eq!(world.listener().open.value(), 1);
 
-    let pool = &world.env.memory().consumers;
-    let _all = pool.reserve(1 << 30, 0, 0).await;
-    let mut waiting = pin!(pool.reserve(1 << 20, 0, 0));
-    assert!(world.env.timeout(Duration::from_secs(6), &mut waiting).await.is_none());
-    assert_eq!(client.answer().await, None);
-
-    let mut reading = world.client().await;
-    reading.send(b"consume 1000000").await;
-    world.env.sleep(Duration::from_secs(4)).await;
-    assert_eq!(reading.answer().await.map(|answer| answer.len()), Some(1_000_000));
-}
-
-#[tokio::test(start_paused = true)]
-async fn a_client_that_holds_nothing_of_the_pool_with_waiting_fetches_stays() {
-    let world = world(limits()).await;
-    let (mut follower, mut other) = (world.client().await, world.client().await);
-    follower.send(b"follow 1000000").await;
-    other.send(b"big 1000000").await;
-    let pool = &world.env.memory().consumers;
-    let _all = pool.reserve(1 << 30, 0, 0).await;
-    assert!(world.env.timeout(Duration::from_secs(60), pool.reserve(1 << 20, 0, 0)).await.is_none());
-    assert!(follower.answer().await.is_some() && other.answer().await.is_some());
+    let (mut overdrawn, mut waiting) = (world.client().await, world.client().await);
+    overdrawn.send(&[&b"park"[..], &[b' '; 300_000]].concat()).await;
+    let echoed = async {
+        waiting.send(&[&[0, 2][..], &[b' '; 300_000]].concat()).await;
+        waiting.answer().await
+    };
+    assert!(world.env.timeout(Duration::from_secs(21), echoed).await.is_some_and(|answer| answer.is_some()));
+    assert_eq!(stalled.answer().await, None);
 }
 
 #[tokio::test(start_paused = true)]

@@ -11,12 +11,12 @@ use super::gaps::BatchSelection;
 use crate::partition::Partition;
 use crate::partition::reading::{Isolation, Read, ReadRequest};
 use crate::partition::withdrawing::unless_abandoned;
-use ottla_base::deferred_records::{DeferredRecords, RecordSource, VerifiedRange};
+use ottla_base::deferred_records::{DeferredRecords, RecordSource, ResponsePart};
 use ottla_base::env::{BoxFuture, delayable_blocking};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::Offset;
 use ottla_records::{BatchHeader, BatchSummary};
-use ottla_storage::engine::{IoClass, SummarizedRange};
+use ottla_storage::engine::{IoClass, SummarizedRange, VerifiedBatches};
 
 /// The batches that are read again at once, unless one is larger.
 const PIECE_BYTES: u32 = 128 << 10;
@@ -26,7 +26,7 @@ const TIER_TIMEOUT: Duration = Duration::from_secs(30);
 /// The batches of one partition in one response.
 #[derive(Default)]
 pub struct DeferredBatches {
-    pub pieces: Vec<DeferredRecords>,
+    pub pieces: Vec<ResponsePart>,
     pub(super) records: u64,
     pub(super) next_offset: Offset,
 }
@@ -63,7 +63,7 @@ impl DeferredBatches {
 
     /// Their size on the wire.
     pub fn bytes(&self) -> usize {
-        self.pieces.iter().map(|piece| piece.bytes).sum()
+        self.pieces.iter().map(ResponsePart::bytes).sum()
     }
 
     fn group(
@@ -91,17 +91,22 @@ impl DeferredBatches {
         partition: &Arc<Partition>,
         selection: BatchSelection,
         summary: BatchSummary,
-        range: Option<Arc<dyn VerifiedRange>>,
+        verified: Option<VerifiedBatches>,
     ) {
         self.records += summary.records;
         self.next_offset = summary.next_offset;
+        let range = match verified {
+            Some(VerifiedBatches::InBuffer(bytes)) => return self.pieces.push(ResponsePart::Bytes(bytes)),
+            Some(VerifiedBatches::InFile(range)) => Some(range),
+            None => None,
+        };
         let source = Arc::new(LoggedBatches { partition: partition.clone(), summary, selection });
-        self.pieces.push(DeferredRecords { bytes: summary.bytes as usize, source, range });
+        self.pieces.push(ResponsePart::Deferred(DeferredRecords { bytes: summary.bytes as usize, source, range }));
     }
 }
 
 impl RecordSource for LoggedBatches {
-    fn load(&self) -> BoxFuture<'_, Option<Vec<Bytes>>> {
+    fn load(&self, is_follower: bool) -> BoxFuture<'_, Option<Vec<Bytes>>> {
         Box::pin(async move {
             let mut batches = Vec::new();
             let mut found: Option<BatchSummary> = None;
@@ -109,7 +114,11 @@ impl RecordSource for LoggedBatches {
             let mut from = self.summary.first_last_offset;
             while from < self.summary.next_offset {
                 let bytes_max = self.summary.bytes.checked_sub(found.map_or(0, |found| found.bytes))?;
-                let read = self.read(from, bytes_max as usize).await.ok().filter(|read| !read.batches.is_empty())?;
+                let read = self
+                    .read(from, bytes_max as usize, is_follower)
+                    .await
+                    .ok()
+                    .filter(|read| !read.batches.is_empty())?;
                 for batch in read.batches {
                     let header = BatchHeader::parse(&batch).ok().filter(|header| header.next_offset() > from)?;
                     from = header.next_offset();
@@ -125,7 +134,7 @@ impl RecordSource for LoggedBatches {
 }
 
 impl LoggedBatches {
-    async fn read(&self, from: Offset, bytes_max: usize) -> Result<Read, ErrorCode> {
+    async fn read(&self, from: Offset, bytes_max: usize, is_follower: bool) -> Result<Read, ErrorCode> {
         // The first read has decided what the client may see, and whether this replica may serve it.
         let request = ReadRequest {
             from,
@@ -138,14 +147,16 @@ impl LoggedBatches {
         };
         let env = &self.partition.env;
         if self.partition.is_only_in_tier(from) {
-            let read = env.timeout(TIER_TIMEOUT, self.partition.read_from_either_tier(request)).await;
+            let read = env.timeout(TIER_TIMEOUT, self.partition.reread_tier(request)).await;
             return read.unwrap_or(Err(ErrorCode::RequestTimedOut));
         }
         if let Some(read) = self.partition.read_now(&request) {
             return read;
         }
         let partition = self.partition.clone();
-        let read = delayable_blocking(env, move || IoClass::Consumer.run(|| partition.read_blocking(&request)));
+        let read = move || IoClass::Consumer.run(|| partition.read_blocking(&request));
+        // Replication never queues behind consumers.
+        let read = async { if is_follower { env.blocking(read).await } else { delayable_blocking(env, read).await } };
         unless_abandoned(env, read, || self.partition.has_left_disk()).await?
     }
 }

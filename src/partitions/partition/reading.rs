@@ -7,6 +7,7 @@
 use std::ops::Range;
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
+use std::time::Duration;
 
 use bytes::Bytes;
 
@@ -19,7 +20,7 @@ use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, ProducerId, WallMillis};
 use ottla_base::sabotage;
 use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::aborted::AbortedTransaction;
-use ottla_storage::engine::{SummarizedRange, VerificationRules};
+use ottla_storage::engine::SummarizedRange;
 use ottla_storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key, read_verified};
 
 /// Which records a reader may see (KIP-98 and Fetch's replica id).
@@ -219,15 +220,11 @@ impl Partition {
 
     /// Finds batches that are on disk as ranges of files. `None` if they have to be read with
     /// [`Partition::read_blocking`]. Blocking.
-    pub(crate) fn read_ranges(
-        &self,
-        ask: &ReadRequest,
-        rules: VerificationRules,
-    ) -> Option<(Read, Vec<SummarizedRange>)> {
+    pub(crate) fn read_ranges(&self, ask: &ReadRequest, valid_for: Duration) -> Option<(Read, Vec<SummarizedRange>)> {
         let local_start = self.local_start_if_tiered();
         let (Planned::OnDisk(read, work), hidden) = self.plan_read(ask).ok()? else { return None };
         let found = (hidden.is_empty() || hidden.end() <= ask.from)
-            .then(|| read_verified(&work, rules, read.aborted.is_some()))?
+            .then(|| read_verified(&work, valid_for, read.aborted.is_some()))?
             .filter(|found| hidden.is_empty() || hidden.end() <= found.ranges[0].0.base_offset)?;
         // If the offset has left the disk meanwhile, the read may have passed over it.
         let has_left = self.local_start_if_tiered() > local_start.max(ask.from);

@@ -31,6 +31,30 @@ impl Partition {
         if quota.is_exceeded(now_ms) || (ask.bytes_max == 0 && !ask.at_least_one) {
             return Ok((read, Erasures::default()));
         }
+        let (read, erasures) = self.take_from_tier(read, ask)?;
+        quota.record(read.bytes() as u64, now_ms);
+        Ok((read, erasures))
+    }
+
+    /// Reads batches again that the quota has counted. Waits for as long as the bucket is away.
+    pub(crate) async fn reread_tier(self: &Arc<Self>, ask: ReadRequest) -> Result<Read, ErrorCode> {
+        loop {
+            self.wait_for_tier(ask.from, Duration::ZERO).await;
+            let offsets = self.offsets_if_any().ok_or(ErrorCode::UnknownTopicOrPartition)?;
+            let (read, erasures) = self.take_from_tier(Read::empty(offsets), &ask)?;
+            if !read.batches.is_empty() || !self.is_only_in_tier(ask.from) {
+                let partition = self.clone();
+                return match erasures.is_empty() {
+                    true => Ok(read),
+                    false => self.env.blocking(move || partition.filtered(read, &erasures)).await,
+                };
+            }
+            self.env.sleep(RETRY_DELAY).await;
+        }
+    }
+
+    fn take_from_tier(&self, read: Read, ask: &ReadRequest) -> Result<(Read, Erasures), ErrorCode> {
+        let access = self.replication.tier_access().ok_or(ErrorCode::KafkaStorageError)?;
         // Which jobs a run still lacks follows from the image that names the run.
         let image = access.metadata.image();
         let found = match self.ask_tier(&image, ask, read.offsets.bound(ask.isolation)) {
@@ -43,7 +67,6 @@ impl Partition {
         };
         let aborted = found.aborted.iter().map(|aborted| (aborted.producer_id, aborted.first_offset));
         let read = Read { batches: found.batches, aborted: read.aborted.map(|_| aborted.collect()), ..read };
-        quota.record(read.bytes() as u64, now_ms);
         let erasures = erasures_in_tier(&image.orders, self.id, found.order);
         Ok((read, if erasures.end() > ask.from { erasures } else { Erasures::default() }))
     }

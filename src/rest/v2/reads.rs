@@ -32,6 +32,8 @@ const SMALL_RECORD_BYTES: usize = 16 << 10;
 const RECORD_BYTES_MAX: usize = 32 << 20;
 /// A record, its batch, and its text in Base64.
 const RECORD_COPIES: usize = 4;
+/// What a read may take however little memory is free. The number of connections bounds such responses.
+const SMALL_READ_BYTES: usize = 16 << 10;
 
 /// The limits of one read.
 struct ReadBounds {
@@ -108,7 +110,10 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
         let at_work = env.timeout(bounds.deadline - env.now(), instances.at_work.take(call.request.caller.owner(), 1));
         let Some(at_work) = at_work.await else { break };
         call.request.caller.check_login().await?;
-        let Some(records) = take(call, &mut reading, bounds.bytes_max, &mut body.of_large).await? else { break };
+        // Clients that do not read their responses may hold all memory. Others then get small responses.
+        let bytes_max =
+            bounds.bytes_max.min(SMALL_READ_BYTES.max(instances.memory.available_permits() / RECORD_COPIES));
+        let Some(records) = take(call, &mut reading, bytes_max, &mut body.of_large).await? else { break };
         data_bytes += records.iter().map(ConsumedRecord::data_bytes).sum::<usize>();
         let (rendered, is_whole) = render(call, bounds, &mut reading, records).await;
         count += rendered.count;
@@ -117,7 +122,7 @@ async fn gather(call: &V2Call, instance: &Arc<RestInstance>, bounds: &ReadBounds
         }
         let room = Arc::clone(&instances.memory).try_acquire_many_owned(rendered.text.len() as u32).ok();
         let has_enough = room.is_none() || bounds.habits.bytes_min.is_some_and(|bytes_min| data_bytes > bytes_min);
-        body.at_work = room.is_none().then_some(at_work);
+        body.at_work = (room.is_none() && rendered.text.len() > SMALL_READ_BYTES * RECORD_COPIES).then_some(at_work);
         body.room.extend(room);
         body.text = if body.text.is_empty() { rendered.text } else { body.text + &rendered.text };
         if has_enough || !is_whole || env.now() >= bounds.deadline {

@@ -166,7 +166,7 @@ impl BatchRead<'_, '_> {
         let count = places.len();
         places.extend(later.iter().take_while(|next| is_sorted(next)).filter_map(BatchSource::place));
         let files = &self.store.files;
-        let read = reads::prefetch(files, &places).and_then(|()| reads::read(files, &places[..count]));
+        let read = reads::prefetch(files, &places, count).and_then(|()| reads::read(files, &places[..count]));
         read.map_err(io_failed("read a batch"))
     }
 

@@ -1,13 +1,19 @@
 //! A data file that readers share, and read through the page cache.
+//!
+//! Invariant: when a reader finds a page missing, the verifications from there to the end of the file are forgotten.
+//! The kernel may read ahead, and pages that come from the device must not pass for verified ones.
 
 use std::io;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 
 use super::disk::DiskFile;
 use super::io_budget::IoClass;
 use super::options::VALUE_FILE_BYTES_MAX;
+use super::value_format::ValuePlace;
 use super::watched_file::WatchedFile;
-use ottla_base::deferred_records::Transfer;
+use ottla_base::deferred_records::FileTransfer;
 use ottla_base::system::{self, CachedPages};
 
 /// The bytes of one request to the device. The kernel may ignore the rest of a larger one.
@@ -17,16 +23,27 @@ pub(super) struct CachedFile {
     watched: WatchedFile,
     /// `None` if it is not known what is cached.
     pages: Option<CachedPages>,
+    /// The same file for [`super::direct_reads`], once they have needed it.
+    pub direct: OnceLock<Arc<dyn DiskFile>>,
+    /// How often verifications were forgotten.
+    pub misses: AtomicU64,
+    /// It was deleted, and no response may keep its bytes.
+    pub is_revoked: Arc<AtomicBool>,
 }
 
 impl CachedFile {
     pub(super) fn new(watched: WatchedFile) -> io::Result<CachedFile> {
         // A value file may still grow.
         let bytes_max = watched.length()? + VALUE_FILE_BYTES_MAX;
-        let file = watched.file.kernel_file();
-        let pages =
-            file.and_then(|file| system::cached_pages(file, bytes_max).inspect(|_| system::advise_random(file)));
-        Ok(CachedFile { watched, pages })
+        let file = watched.file.kernel_file().inspect(|file| system::advise_sequential(file));
+        let pages = file.and_then(|file| system::cached_pages(file, bytes_max));
+        Ok(CachedFile {
+            watched,
+            pages,
+            direct: OnceLock::new(),
+            misses: AtomicU64::new(0),
+            is_revoked: Arc::default(),
+        })
     }
 
     /// True if ranges of it can be sent without reading them again.
@@ -35,19 +52,39 @@ impl CachedFile {
     }
 
     pub(super) fn is_cached(&self, range: Range<u64>) -> bool {
-        self.pages.as_ref().is_some_and(|pages| pages.contain(range))
+        let Some(pages) = &self.pages else { return false };
+        let is_cached = pages.contain(range.clone());
+        if !is_cached {
+            self.distrust_from(range.start);
+        }
+        is_cached
     }
 
-    /// Starts loading `range` unless it is cached. This is where a read waits for the I/O scheduler.
-    pub(super) fn prefetch(&self, range: Range<u64>) {
+    /// One page shows whether a block was evicted. Its first and last page may belong to its neighbours too.
+    pub(super) fn has_middle_of(&self, place: ValuePlace) -> bool {
+        let middle = place.at.midpoint(place.end());
+        self.is_cached(middle..middle + 1)
+    }
+
+    /// Has the blocks from `at` on verified again before they are sent.
+    pub(super) fn distrust_from(&self, at: u64) {
+        self.misses.fetch_add(1, Ordering::Relaxed);
+        self.watched.watch.verifications.lock().forget_from(self.watched.number, at);
+    }
+
+    /// Prepares the read of `range`, and waits for the I/O scheduler unless it is cached. If it `is_sequential`, the
+    /// loading is left to the kernel's read-ahead, whose large folios take a third of the CPU time.
+    pub(super) fn prefetch(&self, range: Range<u64>, is_sequential: bool) {
         let Some(file) = self.watched.file.kernel_file().filter(|_| self.can_send()) else { return };
         let watch = &self.watched.watch;
         for at in range.clone().step_by(PREFETCH_BYTES) {
             let part = at..range.end.min(at + PREFETCH_BYTES as u64);
             if !self.is_cached(part.clone()) {
                 watch.scheduler.wait_for_turn(IoClass::of_thread(), (part.end - at) as usize);
-                let _pending = watch.pending.begin();
-                system::prefetch(file, part);
+                if !is_sequential {
+                    let _pending = watch.pending.begin();
+                    system::prefetch(file, part);
+                }
             }
         }
     }
@@ -59,7 +96,7 @@ impl CachedFile {
     }
 
     /// Runs `transfer` under the watchdog, if `range` is cached. Its errors may be those of a socket.
-    pub(super) fn transfer(&self, range: Range<u64>, transfer: &mut Transfer<'_>) -> Option<io::Result<usize>> {
+    pub(super) fn transfer(&self, range: Range<u64>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>> {
         let file = self.watched.file.kernel_file().filter(|_| self.is_cached(range.clone()))?;
         let _pending = self.watched.watch.pending.begin();
         Some(transfer(file, range.start))

@@ -64,11 +64,12 @@ impl Engine {
         self.0.store.view()?.visit(family, range, &mut |_, _| true)
     }
 
-    /// True if a write that deletes batches has not completed, or their files wait for a flush.
+    /// True if a write that deletes batches has not completed, or their files wait for another write or a flush.
     pub(crate) fn has_pending_deletion(&self) -> bool {
         let store = &self.0.store;
         self.0.lane.has_queued_deletion()
             || !store.cuts.lock().is_empty()
+            || store.is_reclaiming.load(Ordering::Relaxed)
             || store.is_flush_blocked.load(Ordering::Relaxed)
     }
 
@@ -139,7 +140,7 @@ impl Engine {
 
     /// Has every block verified again before it is sent.
     pub(crate) fn forget_verifications(&self) {
-        *self.0.store.verifications.lock() = Default::default();
+        *self.0.store.files.watch().verifications.lock() = Default::default();
     }
 
     /// One step of the scrubber. Returns the bytes that it has read, and whether a pass is complete. Blocking.

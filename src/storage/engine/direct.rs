@@ -152,7 +152,8 @@ pub(super) struct Pool {
     kept: Mutex<Vec<Aligned>>,
 }
 
-struct Pooled {
+/// A buffer that returns to its pool when it is dropped.
+pub(super) struct Pooled {
     buffer: Option<Aligned>,
     pool: Arc<Pool>,
 }
@@ -169,6 +170,12 @@ impl Pool {
         self.kept.lock().pop().unwrap_or_else(new)
     }
 
+    /// As [`Pool::take`], unless `count_max` buffers are in use.
+    pub(super) fn try_take(self: &Arc<Pool>, count_max: usize) -> Option<Pooled> {
+        let pool = self.clone();
+        (self.shared() <= count_max).then(|| Pooled { buffer: Some(self.take()), pool })
+    }
+
     /// Frees the buffers that are not in use.
     pub(super) fn clear(&self) {
         self.kept.lock().clear();
@@ -182,6 +189,12 @@ impl Pool {
     /// Wraps `buffer` in `Bytes`. It returns to the pool when they are dropped.
     pub(super) fn share(self: &Arc<Pool>, buffer: Aligned) -> Bytes {
         Bytes::from_owner(Pooled { buffer: Some(buffer), pool: self.clone() })
+    }
+}
+
+impl Pooled {
+    pub(super) fn as_mut_slice(&mut self) -> &mut [u8] {
+        self.buffer.as_mut().map_or(&mut [], Aligned::as_mut_slice)
     }
 }
 

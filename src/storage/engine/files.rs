@@ -8,18 +8,20 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::Ordering;
 
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::cached_file::CachedFile;
 use super::damaged_files::DamagedFiles;
+use super::direct::{LARGE_PAGE, Pool};
 use super::disk::{Disk, DiskFile, OpenMode, unless_missing};
 use super::io_budget::IoClass;
 use super::io_watch::IoWatch;
 use super::scheduler::{IoScheduler, ScheduledFile};
 use super::value_format::{self, COMPLETE, DRAFT, FileNumber, SEALED, SPARE, VALUES, folder_of, path_in, path_of};
+use super::verifications::VALID_MAX;
 use super::watched_file::{ReadWatch, WatchedFile};
 use crate::backups;
 use ottla_base::env::Env;
@@ -68,7 +70,9 @@ impl DataFiles {
             pending: IoWatch::new(&env),
             damage: DamagedFiles::new(folder),
             scheduler: Arc::new(scheduler),
+            verifications: Mutex::default(),
             senders: Arc::default(),
+            buffers: Pool::new(LARGE_PAGE),
         });
         let open = Mutex::new(OpenFiles { inherited, ..OpenFiles::default() });
         DataFiles { env, disk, folder: folder.to_owned(), direct, open, names: Mutex::default(), watch }
@@ -76,6 +80,11 @@ impl DataFiles {
 
     pub(super) fn watch(&self) -> &Arc<ReadWatch> {
         &self.watch
+    }
+
+    /// True if [`DataFiles::open_directly`] bypasses the page cache.
+    pub(super) fn is_direct(&self) -> bool {
+        self.direct
     }
 
     pub(super) fn env(&self) -> &Env {
@@ -152,8 +161,10 @@ impl DataFiles {
     /// As [`DataFiles::get`], for a reader that sends ranges of the file; `None` if it must copy them.
     pub(super) fn get_for_sending(&self, number: FileNumber) -> Option<Arc<CachedFile>> {
         let file = self.get(number).ok()?.filter(|file| file.can_send() && !self.damage().contains(number))?;
+        let open = &mut *self.open.lock();
+        // Stalled responses must not use up the descriptors.
+        (open.files.len() + open.deleted.len() <= 2 * OPEN_MAX || Arc::weak_count(&file) > 0).then_some(())?;
         if number & SEALED == 0 {
-            let open = &mut *self.open.lock();
             open.sent.extend(open.files.contains_key(&number).then_some(number));
             open.sent.get(&number)?;
         }
@@ -173,13 +184,14 @@ impl DataFiles {
         }
     }
 
-    /// Closes the deleted files that responses no longer use, or have used for `grace`. Those responses then look for
-    /// their batches in other files, and close their connections if the batches are gone. Blocking.
-    pub(super) fn close_deleted(&self, grace: Duration) {
+    /// Closes the deleted files that responses no longer use, or have used for a minute. Those responses then look for
+    /// their batches in other files. If it `is_urgent`, closes all, and the connections that wait with them. Blocking.
+    pub(super) fn close_deleted(&self, is_urgent: bool) {
         let now = self.env.now();
-        let is_due = |(file, at): &mut (Arc<CachedFile>, Instant)| !is_used(file) || now >= *at + grace;
+        let is_due =
+            |(file, at): &mut (Arc<CachedFile>, Instant)| is_urgent || !is_used(file) || now >= *at + VALID_MAX;
         let closed: Vec<_> = self.open.lock().deleted.extract_if(.., is_due).collect();
-        drop(closed);
+        closed.iter().for_each(|(file, _)| file.is_revoked.store(is_urgent, Ordering::Relaxed));
     }
 
     /// No file is added or removed while the result is held.
@@ -256,7 +268,15 @@ impl DataFiles {
     pub(super) fn back_up_sealed(&self, to: &Path) -> io::Result<()> {
         let numbers = value_format::list(&*self.disk, &folder_of(&self.folder, SEALED), COMPLETE)?;
         let mut numbers = numbers.into_iter().map(|number| number | SEALED);
-        numbers.try_for_each(|number| backups::link_or_copy(&self.path(number), &path_of(to, number)))
+        numbers.try_for_each(|number| {
+            self.before_backup(number);
+            backups::link_or_copy(&self.path(number), &path_of(to, number))
+        })
+    }
+
+    /// Forgets the verifications of a file, because a copy reloads its pages from the device.
+    pub(super) fn before_backup(&self, number: FileNumber) {
+        self.watch.verifications.lock().forget_from(number, 0);
     }
 }
 

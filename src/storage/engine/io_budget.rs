@@ -45,7 +45,7 @@ const SLICE_BYTES: usize = 256 << 10;
 const FULL_COMMIT_BYTES: u64 = 256 << 10;
 
 /// The priority of a read or a write, highest first.
-#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
 pub enum IoClass {
     /// In-sync replication, repairs and lookups. Like commits, they never wait.
     Immediate,

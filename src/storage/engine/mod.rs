@@ -33,6 +33,7 @@ mod commit_pace;
 mod cuts;
 mod damaged_files;
 mod direct;
+mod direct_reads;
 mod disk;
 mod files;
 mod frozen;
@@ -42,6 +43,7 @@ mod held;
 mod inspection;
 mod io_budget;
 mod io_watch;
+mod known_blocks;
 mod lane;
 mod memory;
 mod memory_rows;
@@ -97,7 +99,6 @@ use upkeep::purging::Purge;
 use upkeep::schedule::Upkeep;
 use upkeep::work::{BURST_END, Work};
 use value_format::{SEALED_FOLDER, VALUES_FOLDER};
-use verifications::VALID_MAX;
 use writers::LaneTask;
 
 pub use damaged_files::DamageCounts;
@@ -110,7 +111,7 @@ pub use memory::{DiskFaults, MemoryDisk};
 pub use options::Arrangement;
 pub use options::{EngineOptions, VALUE_FILE_BYTES_MAX};
 pub(crate) use range_reads::RangeRead;
-pub use range_reads::{SummarizedRange, VerificationRules};
+pub use range_reads::{SummarizedRange, VerifiedBatches};
 pub(crate) use salvaging::is_damage;
 pub use small_store::SmallStore;
 pub use upkeep::rules::{Lifetime, Lifetimes, StorageFigures, UpkeepRules};
@@ -247,11 +248,14 @@ impl Engine {
     /// Closes the files, and frees the memory, that readers no longer need. Call it every second. Blocking. The
     /// argument has no effect.
     pub fn fit_cache(&self, _allowed: &dyn Fn(usize) -> usize) {
-        let Store { files, verifications, is_space_wanted, .. } = &*self.0.store;
+        let Store { files, is_space_wanted, known_blocks, .. } = &*self.0.store;
         let is_short = [&files.scheduler().is_short_of_space, is_space_wanted].map(|it| it.load(Ordering::Relaxed));
-        files.close_deleted(if is_short.contains(&true) || self.is_full() { Duration::ZERO } else { VALID_MAX });
+        files.close_deleted(is_short.contains(&true) || self.is_full());
         files.close_idle();
-        verifications.lock().expire(self.0.env.now());
+        files.watch().buffers.clear();
+        if files.watch().verifications.lock().expire(self.0.env.now()) {
+            known_blocks.lock().clear();
+        }
     }
 
     /// The value of one row, or one batch.
@@ -369,7 +373,7 @@ impl Engine {
             self.0.env.sleep(PURGE_POLL).await;
         }
         let store = self.0.store.clone();
-        self.0.env.priority_blocking(move || store.files.close_deleted(Duration::ZERO)).await;
+        self.0.env.priority_blocking(move || store.files.close_deleted(true)).await;
         Ok(())
     }
 
@@ -433,7 +437,10 @@ impl EngineLayout<'_> {
     /// Waits until a value file has been closed that can be sealed at once, or a burst of writes has ended.
     pub async fn sealing_due(self) {
         let EngineState { env, store, .. } = &*self.0.0;
-        let left = || (store.files.scheduler().last_burst()? + BURST_END).checked_duration_since(env.now());
+        let left = || {
+            let end = store.files.scheduler().last_burst()? + BURST_END;
+            (env.now() < end).then(|| end - env.now())
+        };
         if left().is_none() {
             return store.rolled.notified().await;
         }

@@ -1,5 +1,5 @@
 //! A fetch that returns ranges of files instead of bytes. Each range is verified now, unless it was verified recently
-//! and is still in the page cache.
+//! and is still in the page cache. Blocks that [`super::direct_reads`] has read are returned as bytes.
 //!
 //! Invariant: this never reports an error. It ends before anything that is damaged, small, encrypted or without
 //! records, and leaves that to [`super::batch_reads`].
@@ -7,45 +7,48 @@
 use std::cell::RefCell;
 use std::io;
 use std::ops::Range;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
+use bytes::Bytes;
 use tokio::time::Instant;
 
 use super::batch_reads::AHEAD_BYTES;
 use super::batch_rows::{BatchFrame, BatchRow, id_in};
 use super::blocks::{BLOCK_BYTES_MAX, SealedBlock};
 use super::cached_file::CachedFile;
-use super::plan::{self, BatchSource, PlanLimits};
+use super::direct_reads;
+use super::plan::{self, BatchSource, PlanLimits, ReadPlan};
 use super::reads;
 use super::store::Store;
-use super::verifications::{VALID_MAX, Verification, verbatim_summary};
+use super::verifications::{BlockVerification, VALID_MAX, verbatim_summary};
 use super::watched_file::ReadWatch;
 use crate::keys::LogNumber;
-use ottla_base::deferred_records::{Transfer, VerifiedRange};
+use ottla_base::deferred_records::{FileTransfer, VerifiedRange};
 use ottla_base::env::SenderThreads;
-use ottla_base::ids::{Offset, WallMillis};
+use ottla_base::ids::Offset;
 use ottla_records::{BatchHeader, BatchSummary, checksum, gaps, layout};
 
 /// Ranges that are smaller on average cost more to send from their files than to copy.
 const RANGE_BYTES_MIN: u64 = 32 << 10;
+/// A range that has waited longer is read again if any reader of its file has reached the device meanwhile.
+const FRESH_FOR: Duration = Duration::from_secs(1);
 
 thread_local! {
     /// The bytes that are being verified.
     static SCRATCH: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// How a reader relies on verifications.
-#[derive(Clone, Copy, Debug)]
-pub struct VerificationRules {
-    /// How long one is valid (`ottla.read.verification.ms`).
-    pub valid_for: Duration,
-    /// Whether those from before this read count.
-    pub uses_earlier: bool,
-}
-
 /// Verified batches, and where they can be sent from.
-pub type SummarizedRange = (BatchSummary, Arc<dyn VerifiedRange>);
+pub type SummarizedRange = (BatchSummary, VerifiedBatches);
+
+/// Where verified batches are.
+pub enum VerifiedBatches {
+    InFile(Arc<dyn VerifiedRange>),
+    /// In one of a few buffers of the data directory, so they need no other memory.
+    InBuffer(Bytes),
+}
 
 /// What to read of a log.
 pub(crate) struct RangeRead {
@@ -53,7 +56,8 @@ pub(crate) struct RangeRead {
     pub offsets: Range<Offset>,
     pub bytes_max: u64,
     pub at_least_one: bool,
-    pub rules: VerificationRules,
+    /// How long a verification is valid (`ottla.read.verification.ms`).
+    pub valid_for: Duration,
 }
 
 /// The weak reference keeps the file open, also after its deletion, until [`super::files`] revokes it.
@@ -61,6 +65,9 @@ struct FileRange {
     file: Weak<CachedFile>,
     at: u64,
     valid_until: Instant,
+    /// When the read found it, and the misses of its file until then.
+    found: (Instant, u64),
+    is_revoked: Arc<AtomicBool>,
     watch: Arc<ReadWatch>,
 }
 
@@ -73,42 +80,49 @@ impl RangeRead {
         let (blocks, count) = self.locate(store)?;
         let open = |block: &SealedBlock| store.files.get_for_sending(block.place.file);
         let files: Vec<_> = blocks[..count].iter().map_while(open).collect();
-        let earlier: Vec<_> = blocks.iter().zip(&files).map(|(block, file)| self.earlier(store, block, file)).collect();
-        if earlier.iter().any(Option::is_none) {
-            let unverified = blocks.iter().enumerate().filter(|(at, _)| earlier.get(*at).is_none_or(Option::is_none));
-            reads::prefetch(&store.files, &unverified.map(|(_, block)| block.place).collect::<Vec<_>>()).ok()?;
+        if let Some(read) = direct_reads::read(&store.files, &blocks, &files) {
+            let verify = |(block, bytes): (_, Bytes)| {
+                let (start, summary) = self.verify_block(block, &bytes)?;
+                Some((summary, VerifiedBatches::InBuffer(bytes.slice(start..start + summary.bytes as usize))))
+            };
+            let ranges: Vec<_> = blocks.iter().zip(read).map_while(verify).collect();
+            return (2 * ranges.len() > count).then_some(ranges);
+        }
+        let find_earlier = || blocks.iter().zip(&files).map(|(block, file)| self.earlier(store, block, file)).collect();
+        let mut earlier: Vec<_> = find_earlier();
+        if let Some(first) = earlier.iter().position(Option::is_none) {
+            let places: Vec<_> = blocks[first..].iter().map(|block| block.place).collect();
+            reads::prefetch(&store.files, &places, count - first).ok()?;
+            // That may have reloaded pages of verified blocks.
+            earlier = find_earlier();
         }
         let mut ranges: Vec<SummarizedRange> = Vec::with_capacity(count);
         for ((block, file), earlier) in blocks.iter().zip(&files).zip(earlier) {
             let found = earlier.map(|it| (block.place.at, it)).or_else(|| self.verify(store, block, file));
-            let Some((at, Verification { summary, at: verified })) = found else { break };
-            let valid_until = verified + self.rules.valid_for.min(VALID_MAX);
-            let range = FileRange { file: Arc::downgrade(file), at, valid_until, watch: store.files.watch().clone() };
-            ranges.push((summary, Arc::new(range)));
+            let Some((at, BlockVerification { summary, at: verified })) = found else { break };
+            let range = FileRange {
+                file: Arc::downgrade(file),
+                at,
+                valid_until: verified + self.valid_for.min(VALID_MAX),
+                found: (store.files.env().now(), file.misses.load(Ordering::Relaxed)),
+                is_revoked: file.is_revoked.clone(),
+                watch: store.files.watch().clone(),
+            };
+            ranges.push((summary, VerifiedBatches::InFile(Arc::new(range))));
         }
         (2 * ranges.len() > count).then_some(ranges)
     }
 
     /// The blocks from the first offset on, and how many of them the read takes. The others are read ahead.
     fn locate(&self, store: &Store) -> Option<(Vec<SealedBlock>, usize)> {
-        let ids = id_in(self.log, 0)..id_in(self.log, self.offsets.end as u64);
-        let limits = PlanLimits {
-            row_bytes: self.bytes_max,
-            row_bytes_min: RANGE_BYTES_MIN,
-            block_bytes: self.bytes_max,
-            ahead_bytes: AHEAD_BYTES,
-            since: WallMillis::MIN,
-        };
-        let _pending = store.files.reading().begin();
-        let at = id_in(self.log, self.offsets.start as u64);
-        let planned = plan::plan_from_floor(&*store.view_for_readers().ok()?, ids.clone(), at, limits).ok()?;
-        let is_complete = planned.end == ids.end;
+        let planned = self.plan(store)?;
+        let is_complete = planned.end == id_in(self.log, self.offsets.end as u64);
         let as_block = |source| match source {
             BatchSource::Block(block) => Some(block),
             BatchSource::Batch(id, BatchRow::At(place, Some(frame))) => Some(SealedBlock::of(id, place, frame)),
             BatchSource::Batch(..) => None,
         };
-        let blocks: Vec<_> = planned.located.into_iter().map_while(as_block).collect();
+        let mut blocks: Vec<_> = planned.located.into_iter().map_while(as_block).collect();
         let mut bytes = u64::from(blocks.first()?.place.length);
         let mut count = 1;
         while let Some(next) = blocks.get(count).filter(|next| bytes + u64::from(next.place.length) <= self.bytes_max) {
@@ -117,38 +131,65 @@ impl RangeRead {
         }
         // A response that ends before a small batch must still be worth its round trip.
         let is_short = count == blocks.len() && !is_complete && bytes < (self.bytes_max / 2).min(AHEAD_BYTES);
+        blocks.truncate(count + (AHEAD_BYTES / BLOCK_BYTES_MAX) as usize);
         (bytes >= count as u64 * RANGE_BYTES_MIN && !is_short).then_some((blocks, count))
     }
 
+    fn plan(&self, store: &Store) -> Option<ReadPlan> {
+        let at = id_in(self.log, self.offsets.start as u64);
+        let end = id_in(self.log, self.offsets.end as u64);
+        let known = store.known_blocks.lock();
+        if let Some(plan) = known.plan(at..end, self.bytes_max + AHEAD_BYTES) {
+            return Some(plan);
+        }
+        let generation = known.generation;
+        drop(known);
+        let limits = PlanLimits {
+            row_bytes_min: RANGE_BYTES_MIN,
+            block_bytes: self.bytes_max + 5 * AHEAD_BYTES,
+            ..PlanLimits::of(self.bytes_max)
+        };
+        let _pending = store.files.reading().begin();
+        let plan = plan::plan_from_floor(&*store.view_for_readers().ok()?, id_in(self.log, 0)..end, at, limits).ok()?;
+        store.known_blocks.lock().add(generation, &plan);
+        Some(plan)
+    }
+
     /// The verification of a block that is wanted whole, if it is still valid.
-    fn earlier(&self, store: &Store, block: &SealedBlock, file: &CachedFile) -> Option<Verification> {
-        let found = store.verifications.lock().find(block.place).filter(|_| self.rules.uses_earlier)?;
+    fn earlier(&self, store: &Store, block: &SealedBlock, file: &CachedFile) -> Option<BlockVerification> {
+        let found = store.files.watch().verifications.lock().find(block.place)?;
         // It must outlast the sending of the response.
-        let is_valid = store.files.env().now() < found.at + self.rules.valid_for.min(VALID_MAX) / 8 * 7;
+        let is_valid = store.files.env().now() < found.at + self.valid_for.min(VALID_MAX) / 8 * 7;
         let is_wanted = block.is_whole()
             && found.summary.base_offset >= self.offsets.start
             && u64::from(block.place.length) <= self.bytes_max;
-        (is_valid && is_wanted && file.is_cached(block.place.at..block.place.end())).then_some(found)
+        // All of its pages are looked up when it is sent.
+        (is_valid && is_wanted && file.has_middle_of(block.place)).then_some(found)
     }
 
     /// Verifies the batches of a block that the read wants. Returns where they begin.
-    fn verify(&self, store: &Store, block: &SealedBlock, file: &CachedFile) -> Option<(u64, Verification)> {
+    fn verify(&self, store: &Store, block: &SealedBlock, file: &CachedFile) -> Option<(u64, BlockVerification)> {
         let at = store.files.env().now();
-        let (skipped, summary) = SCRATCH.with_borrow_mut(|scratch| {
+        let found = SCRATCH.with_borrow_mut(|scratch| {
             scratch.resize(BLOCK_BYTES_MAX as usize, 0);
-            match block.first == block.last {
-                true => Some((0, self.verify_batch(block, file, scratch)?)),
-                false => self.verify_block(block, file, scratch.get_mut(..block.place.length as usize)?),
+            if block.first == block.last {
+                return Some((0, self.verify_batch(block, file, scratch)?));
             }
-        })?;
-        if summary.bytes == block.place.length {
-            store.verifications.lock().add(block.place, Verification { summary, at });
+            let bytes = scratch.get_mut(..block.place.length as usize)?;
+            file.read_exact(bytes, block.place.at).ok()?;
+            self.verify_block(block, bytes)
+        });
+        if found.is_none() && store.files.watch().verifications.lock().find(block.place).is_some() {
+            file.distrust_from(block.place.at);
         }
-        Some((block.place.at + skipped as u64, Verification { summary, at }))
+        let (skipped, summary) = found?;
+        if summary.bytes == block.place.length {
+            store.files.watch().verifications.lock().add(block.place, BlockVerification { summary, at });
+        }
+        Some((block.place.at + skipped as u64, BlockVerification { summary, at }))
     }
 
-    fn verify_block(&self, block: &SealedBlock, file: &CachedFile, bytes: &mut [u8]) -> Option<(usize, BatchSummary)> {
-        file.read_exact(bytes, block.place.at).ok()?;
+    fn verify_block(&self, block: &SealedBlock, bytes: &[u8]) -> Option<(usize, BatchSummary)> {
         let mut found: Option<(usize, BatchSummary)> = None;
         for (_, range) in block.framed_batches(bytes)?.into_iter().filter(|(id, _)| block.ids.contains(id)) {
             let batch = &bytes[range.clone()];
@@ -200,12 +241,19 @@ impl VerifiedRange for FileRange {
         &self.watch.senders
     }
 
-    fn transfer(&self, part: Range<usize>, transfer: &mut Transfer<'_>) -> Option<io::Result<usize>> {
-        let file = self.file.upgrade().filter(|_| self.watch.pending.env().now() < self.valid_until)?;
+    fn transfer(&self, part: Range<usize>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>> {
+        let (now, file) = (self.watch.pending.env().now(), self.file.upgrade()?);
+        let may_be_reloaded = now >= self.found.0 + FRESH_FOR && file.misses.load(Ordering::Relaxed) != self.found.1;
+        if now >= self.valid_until || may_be_reloaded {
+            return None;
+        }
         file.transfer(self.at + part.start as u64..self.at + part.end as u64, transfer)
     }
 
-    fn is_stalled(&self) -> bool {
-        self.watch.pending.is_stalled()
+    fn is_revoked(&self) -> bool {
+        self.watch.pending.is_stalled() || self.is_revoked.load(Ordering::Relaxed)
     }
 }
+
+#[cfg(test)]
+mod tests;

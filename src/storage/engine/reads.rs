@@ -1,24 +1,34 @@
 //! Reading many places at once, through the page cache.
 //!
-//! The kernel's read-ahead is off, because the bytes after a partition's blocks belong to another partition. Instead,
-//! all places of a read are requested together, so that the device works on them in parallel.
+//! The kernel reads ahead in long runs of one partition. Elsewhere the next bytes belong to another partition, so all
+//! places of a read, and of the next one, are requested together. The device then works on them in parallel.
 
 use std::io;
 use std::ops::Range;
 
 use bytes::Bytes;
 
+use super::blocks::BLOCK_BYTES_MAX;
 use super::files::DataFiles;
+use super::io_budget::IoClass;
 use super::value_format::ValuePlace;
 use super::volume::BLOCK;
 
 /// Places separated by at most this many bytes are one request to the device.
 pub(super) const GAP_MAX: u64 = 32 << 10;
+/// A run of this size is left to the kernel's read-ahead, which goes beyond its end.
+pub(super) const SEQUENTIAL_BYTES_MIN: u64 = 1 << 20;
 
-/// Starts loading those of `places` that are not cached.
-pub(super) fn prefetch(files: &DataFiles, places: &[ValuePlace]) -> io::Result<()> {
-    for (run, range) in runs(places, GAP_MAX) {
-        files.get(run[0].file)?.inspect(|file| file.prefetch(range));
+/// Prepares the read of the first `count` of `places`. The others are likely to be read next.
+pub(super) fn prefetch(files: &DataFiles, places: &[ValuePlace], mut count: usize) -> io::Result<()> {
+    for (run, range) in runs(places, GAP_MAX, u64::MAX) {
+        let is_sequential =
+            range.end - range.start >= SEQUENTIAL_BYTES_MIN && IoClass::of_thread() <= IoClass::Consumer;
+        let wanted = if is_sequential { &run[..count.min(run.len())] } else { run };
+        count = count.saturating_sub(run.len());
+        if let Some(last) = wanted.last() {
+            files.get(last.file)?.inspect(|file| file.prefetch(range.start..last.end(), is_sequential));
+        }
     }
     Ok(())
 }
@@ -26,7 +36,7 @@ pub(super) fn prefetch(files: &DataFiles, places: &[ValuePlace]) -> io::Result<(
 /// Reads `places` in their order; `None` for a file that does not exist.
 pub(super) fn read(files: &DataFiles, places: &[ValuePlace]) -> io::Result<Vec<Option<Bytes>>> {
     let mut found = Vec::with_capacity(places.len());
-    for (run, range) in runs(places, BLOCK as u64) {
+    for (run, range) in runs(places, BLOCK as u64, BLOCK_BYTES_MAX) {
         let Some(file) = files.get(run[0].file)? else {
             found.resize(found.len() + run.len(), None);
             continue;
@@ -49,13 +59,15 @@ pub(super) fn is_near(last: &ValuePlace, next: &ValuePlace, gap: u64) -> bool {
     last.file == next.file && (last.end()..=last.end() + gap).contains(&next.at)
 }
 
-/// Splits `places` into neighbours that span at most a block of batches, unless they are one place.
-fn runs(mut places: &[ValuePlace], gap: u64) -> impl Iterator<Item = (&[ValuePlace], Range<u64>)> {
+/// Splits `places` into neighbours that span at most `bytes_max`, unless they are one place.
+pub(super) fn runs(
+    mut places: &[ValuePlace],
+    gap: u64,
+    bytes_max: u64,
+) -> impl Iterator<Item = (&[ValuePlace], Range<u64>)> {
     std::iter::from_fn(move || {
         let start = places.first()?.at;
-        let joins = |pair: &&[ValuePlace]| {
-            is_near(&pair[0], &pair[1], gap) && pair[1].end() - start <= super::blocks::BLOCK_BYTES_MAX
-        };
+        let joins = |pair: &&[ValuePlace]| is_near(&pair[0], &pair[1], gap) && pair[1].end() - start <= bytes_max;
         let (run, rest) = places.split_at(1 + places.windows(2).take_while(joins).count());
         places = rest;
         Some((run, start..run[run.len() - 1].end()))

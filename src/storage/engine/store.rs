@@ -25,6 +25,7 @@ use super::files::DataFiles;
 use super::full::{Failure, Shortage};
 use super::held::HeldValues;
 use super::io_watch::IoWatch;
+use super::known_blocks::KnownBlocks;
 use super::options::EngineOptions;
 use super::pending::{self, NewBatchRows, PendingRows, is_append};
 use super::rocks::MEMTABLE_BYTES;
@@ -33,7 +34,6 @@ use super::rows::{RowStore, RowView};
 use super::scheduler::IoScheduler;
 use super::value_format::{FILE_HEADER_BYTES, Position, SEALED_FOLDER, VALUES_FOLDER};
 use super::values::{NewGroup, ValueLog};
-use super::verifications::Verifications;
 use super::write::{StorageFailure, Write, io_failed};
 use crate::keys::{self, Family};
 use ottla_base::env::Env;
@@ -68,8 +68,8 @@ pub(super) struct Store {
     pub rows: Box<dyn RowStore>,
     pub values: ValueLog,
     pub files: DataFiles,
-    pub verifications: Mutex<Verifications>,
     pub cuts: Mutex<Cuts>,
+    pub known_blocks: Mutex<KnownBlocks>,
     pub held: HeldValues,
     pub capacity: Mutex<SortCapacity>,
     /// Signalled when a value file is closed.
@@ -87,6 +87,8 @@ pub(super) struct Store {
     pub is_space_wanted: AtomicBool,
     /// The last [`Store::flush`] found the disk full. No value file can be deleted until one succeeds.
     pub is_flush_blocked: AtomicBool,
+    /// Cuts were applied, and the upkeep has yet to finish freeing their space.
+    pub is_reclaiming: AtomicBool,
     pending: Mutex<PendingRows>,
     unflushed: AtomicU64,
     unflushed_rows: AtomicU64,
@@ -147,8 +149,8 @@ impl Store {
             rows,
             files: DataFiles::new(disk, folder, options.direct, IoScheduler::new(env, has_threads), values.end().file),
             values,
-            verifications: Mutex::default(),
             cuts: Mutex::new(cuts),
+            known_blocks: Mutex::default(),
             held: HeldValues::new(file_bytes, capacity.hold_limits(0.0)),
             capacity: Mutex::new(capacity),
             rolled: Notify::new(),
@@ -159,6 +161,7 @@ impl Store {
             writing: IoWatch::new(env),
             is_space_wanted: AtomicBool::new(false),
             is_flush_blocked: AtomicBool::new(false),
+            is_reclaiming: AtomicBool::new(false),
             pending: Mutex::default(),
             unflushed: AtomicU64::new(unflushed),
             unflushed_rows: AtomicU64::new(0),
@@ -213,9 +216,11 @@ impl Store {
             if !*is_appends || pending.is_full() {
                 self.apply_buffer(&mut pending)?;
             }
-            match is_appends {
-                true => pending.add(writes, batches, group.position),
-                false => _ = self.unflushed_ranges.fetch_add(apply(&*self.rows, &group.rows)?, Ordering::Relaxed),
+            if *is_appends {
+                pending.add(writes, batches, group.position);
+            } else {
+                self.unflushed_ranges.fetch_add(apply(&*self.rows, &group.rows)?, Ordering::Relaxed);
+                self.known_blocks.lock().clear();
             }
             self.values.publish(group);
         }
@@ -368,7 +373,9 @@ impl Store {
         // A commit is in the rows a moment before it counts as published.
         drop(unpublished.unwrap_or_else(|| self.pending.lock()));
         // Recovery replays the commits after the checkpoint's position, so the copy may end at any later commit.
-        self.values.back_up(&folders[0]).map_err(io_failed("cannot back up the active data files (value log)"))?;
+        self.values
+            .back_up(&folders[0], &|number| self.files.before_backup(number))
+            .map_err(io_failed("cannot back up the active data files (value log)"))?;
         self.files.back_up_sealed(to).map_err(io_failed("cannot back up the data files"))
     }
 }

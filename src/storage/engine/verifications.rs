@@ -2,37 +2,37 @@
 //!
 //! Invariant: a place names the same bytes for ever, because no file number is used twice.
 
-use std::collections::HashMap;
+use std::collections::BTreeMap;
 use std::time::Duration;
 
-use foldhash::fast::RandomState;
 use tokio::time::Instant;
 
+use super::blocks::BLOCK_BYTES_MAX;
 use super::value_format::{FileNumber, ValuePlace};
 use crate::envelope;
 use ottla_records::{BatchHeader, BatchSummary, gaps};
 
 /// The longest time for which a verification is valid, and a deleted file stays open for the responses that use it.
 pub(super) const VALID_MAX: Duration = Duration::from_secs(60);
-/// The blocks in each of two generations: 7 GB of batches in 3 MB.
-const GENERATION_BLOCKS: usize = 28 << 10;
+/// The blocks in each of two generations: 4 GB of batches in 3 MB.
+const GENERATION_BLOCKS: usize = 16 << 10;
 
 /// What was found in a place, and when.
 #[derive(Clone, Copy)]
-pub(super) struct Verification {
+pub(super) struct BlockVerification {
     pub summary: BatchSummary,
     pub at: Instant,
 }
 
 #[derive(Default)]
-pub(super) struct Verifications {
+pub(super) struct BlockVerifications {
     /// The newer generation comes first.
-    generations: [HashMap<(FileNumber, u64), Verification, RandomState>; 2],
+    generations: [BTreeMap<(FileNumber, u64), BlockVerification>; 2],
     newest: Option<Instant>,
 }
 
-impl Verifications {
-    pub(super) fn add(&mut self, place: ValuePlace, verification: Verification) {
+impl BlockVerifications {
+    pub(super) fn add(&mut self, place: ValuePlace, verification: BlockVerification) {
         if self.generations[0].len() >= GENERATION_BLOCKS {
             self.generations.swap(0, 1);
             self.generations[0].clear();
@@ -41,16 +41,26 @@ impl Verifications {
         self.newest = self.newest.max(Some(verification.at));
     }
 
-    pub(super) fn find(&self, place: ValuePlace) -> Option<Verification> {
+    pub(super) fn find(&self, place: ValuePlace) -> Option<BlockVerification> {
         let found = self.generations.iter().find_map(|generation| generation.get(&(place.file, place.at)));
         found.copied().filter(|found| found.summary.bytes == place.length)
     }
 
-    /// Frees the memory once all have expired.
-    pub(super) fn expire(&mut self, now: Instant) {
-        if self.newest.is_some_and(|newest| now >= newest + VALID_MAX) {
-            *self = Verifications::default();
+    /// Forgets the blocks of `file` that end after `at`, or may do so.
+    pub(super) fn forget_from(&mut self, file: FileNumber, at: u64) {
+        let places = (file, at.saturating_sub(BLOCK_BYTES_MAX))..=(file, u64::MAX);
+        for generation in &mut self.generations {
+            let is_after = |(_, start): &(_, u64), it: &mut BlockVerification| start + u64::from(it.summary.bytes) > at;
+            generation.extract_if(places.clone(), is_after).for_each(drop);
         }
+    }
+
+    /// Frees the memory once all have expired. Returns whether it is empty.
+    pub(super) fn expire(&mut self, now: Instant) -> bool {
+        if self.newest.is_some_and(|newest| now >= newest + VALID_MAX) {
+            *self = BlockVerifications::default();
+        }
+        self.newest.is_none()
     }
 }
 

@@ -3,13 +3,17 @@
 use std::io;
 use std::sync::Arc;
 
+use parking_lot::Mutex;
+
 use super::damaged_files::DamagedFiles;
+use super::direct::Pool;
 use super::disk::DiskFile;
 use super::full::is_full;
 use super::io_budget::IoClass;
 use super::io_watch::IoWatch;
 use super::scheduler::IoScheduler;
 use super::value_format::FileNumber;
+use super::verifications::BlockVerifications;
 use ottla_base::env::SenderThreads;
 
 /// What observes and runs the reads of a data directory.
@@ -17,7 +21,10 @@ pub(super) struct ReadWatch {
     pub pending: IoWatch,
     pub damage: DamagedFiles,
     pub scheduler: Arc<IoScheduler>,
+    pub verifications: Mutex<BlockVerifications>,
     pub senders: Arc<SenderThreads>,
+    /// For [`super::direct_reads`].
+    pub buffers: Arc<Pool>,
 }
 
 pub(super) struct WatchedFile {

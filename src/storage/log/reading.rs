@@ -6,12 +6,13 @@
 //! returned. So is an envelope that does not open, because it was changed or its key is gone.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::home::LogHome;
 use crate::aborted::{AbortedSearch, AbortedTransaction};
-use crate::engine::{Engine, RangeRead, StorageFailure, SummarizedRange, VerificationRules};
+use crate::engine::{Engine, RangeRead, StorageFailure, SummarizedRange};
 use crate::envelope;
 use crate::epochs::Epochs;
 use crate::keys::{self, Family, LogNumber, RowKind};
@@ -102,9 +103,9 @@ pub struct VerifiedRead {
 
 /// Finds the first batches of `read` as ranges of files. `None` if they have to be read with [`ColdRead::run`], which
 /// also reports any failure. Blocking.
-pub fn read_verified(read: &ColdRead, rules: VerificationRules, lists_aborted: bool) -> Option<VerifiedRead> {
+pub fn read_verified(read: &ColdRead, valid_for: Duration, lists_aborted: bool) -> Option<VerifiedRead> {
     let engine = &read.home.engine;
-    if rules.valid_for.is_zero() || engine.log_keys().generation(read.id.topic).is_some() {
+    if valid_for.is_zero() || engine.log_keys().generation(read.id.topic).is_some() {
         return None;
     }
     let mut ranges = engine.verified_ranges(&RangeRead {
@@ -112,7 +113,7 @@ pub fn read_verified(read: &ColdRead, rules: VerificationRules, lists_aborted: b
         offsets: read.from..read.up_to,
         bytes_max: read.bytes_max as u64,
         at_least_one: read.at_least_one,
-        rules,
+        valid_for,
     })?;
     let has_right_epoch = |(summary, _): &&SummarizedRange| {
         read.epochs.epoch_of(summary.next_offset - 1).is_none_or(|epoch| epoch == summary.leader_epoch)

@@ -19,7 +19,7 @@ use crate::engine::blocks::{BLOCK_BYTES_MAX, SealedBlock};
 use crate::engine::catalog::{self, FileRow};
 use crate::engine::sealed_file::SealedWriter;
 use crate::engine::value_format::FileNumber;
-use crate::engine::verifications::Verification;
+use crate::engine::verifications::BlockVerification;
 use crate::engine::write::{Op, StorageFailure, io_failed};
 use crate::keys::{Family, Key, LogNumber};
 use ottla_base::ids::{KafkaUuid, WallMillis};
@@ -184,9 +184,9 @@ impl SealedOutput {
         }
         work.store.files.add(writer.number).map_err(&failed)?;
         if let Some(at) = self.verified_at.filter(|_| !self.has_damage) {
-            let mut verifications = work.store.verifications.lock();
+            let mut verifications = work.store.files.watch().verifications.lock();
             for (block, summary) in writer.blocks.iter().zip(&writer.summaries) {
-                summary.inspect(|summary| verifications.add(block.place, Verification { summary: *summary, at }));
+                summary.inspect(|summary| verifications.add(block.place, BlockVerification { summary: *summary, at }));
             }
         }
         let mut edits = Edits::default();

@@ -1,6 +1,7 @@
 //! Reclaiming: cuts are applied to the blocks, and files without blocks are deleted.
 
 use std::ops::Range;
+use std::sync::atomic::Ordering;
 
 use super::work::{Edits, Ledger, Work};
 use crate::engine::batch_rows::{BatchId, key_of};
@@ -21,6 +22,7 @@ const STEP_FILES: usize = 64;
 pub(super) async fn apply_cuts(work: &mut Work<'_>, ledger: &mut Ledger) -> Result<bool, StorageFailure> {
     let mut cuts = work.store.cuts.lock().all();
     let any = !cuts.is_empty();
+    work.store.is_reclaiming.fetch_or(any, Ordering::Relaxed);
     cuts.reverse();
     while !cuts.is_empty() {
         let (mut edits, mut rows) = (Edits::default(), 0);

@@ -90,6 +90,7 @@ impl Upkeep {
         let outcome = self.schedule.run(work, ledger).await;
         scheduler.set_reclaim_patience(None);
         publish(ledger);
+        work.store.is_reclaiming.fetch_and(!matches!(outcome, Ok(false)), Ordering::Relaxed);
         if outcome.is_err() {
             ledger.has_cut = true;
             self.schedule.sealing.forget_survey();
@@ -287,6 +288,8 @@ fn job_bytes_max(work: &Work<'_>) -> u64 {
         return work.file_bytes().min(work.rules.room_bytes);
     }
     let by_memory = work.store.capacity.lock().job_bytes_max(work.load().write_rate);
+    // The average rate takes seconds to follow the end of a burst.
+    let by_memory = if work.burst_ended().is_some() { by_memory.max(2 * work.file_bytes()) } else { by_memory };
     if work.sorts_from_memory() && work.has_thread { by_memory.min(work.window_bytes()) } else { work.window_bytes() }
 }
 

@@ -66,11 +66,11 @@ impl SealingSchedule {
             self.find_deleted(work, ledger).await?;
         }
         let (class, mut windows) = (work.class, 0);
-        let is_in_burst = work.burst_ended().is_none();
         while let Some(trigger) = self.due(work, ledger, is_purged)
             && self.seal(work, ledger, trigger).await?
         {
-            self.has_remainder = is_in_burst || work.store.values.backlog().1 >= work.file_bytes() / 64;
+            let oldest = work.store.values.backlog().0;
+            self.has_remainder = oldest.is_some_and(|it| work.burst_ended().is_none_or(|ended| it.begun < ended));
             (work.class, windows) = (class, windows + 1);
             // Sealing in place is quick, and catches up with what has arrived during a slow rewrite.
             if windows == WINDOWS_MAX || trigger != SealingTrigger::Closed || !work.is_saturated() {

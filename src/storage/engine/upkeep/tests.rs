@@ -69,6 +69,14 @@ impl Rig {
         }
     }
 
+    /// As [`Rig::append`], but too slowly to count as a burst: a tenth of a second for every ten offsets.
+    async fn trickle(&self, logs: Range<LogNumber>, offsets: Range<i64>, bytes: usize) {
+        for base in offsets.clone().step_by(10) {
+            self.append(logs.clone(), base..offsets.end.min(base + 10), bytes).await;
+            self.env.sleep(Duration::from_millis(100)).await;
+        }
+    }
+
     async fn delete(&self, logs: Range<LogNumber>, end: i64) {
         let mut write = Write::new();
         logs.for_each(|log| write.delete_range(Family::Batches, (keys::batch(log, 0), keys::batch(log, end))));
@@ -95,8 +103,8 @@ impl Rig {
 async fn batches_of_a_partition_lie_side_by_side_and_the_old_files_are_gone() {
     let rig = Rig::new();
     rig.hold_nothing();
-    rig.append(0..20, 0..500, 130).await;
-    rig.wait(29).await;
+    rig.trickle(0..20, 0..500, 130).await;
+    rig.wait(24).await;
     assert_eq!(rig.blocks(3), []);
     rig.wait(2).await;
     let figures = rig.engine.figures();
@@ -105,6 +113,20 @@ async fn batches_of_a_partition_lie_side_by_side_and_the_old_files_are_gone() {
     assert_ne!(rig.blocks(3)[0].place.file, rig.blocks(13)[0].place.file, "large topics have their own files");
     rig.wait(100).await;
     assert_eq!(rig.engine.figures().arranged_bytes, figures.arranged_bytes, "a batch is copied once");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_burst_is_sealed_whole_as_soon_as_it_ends() {
+    for (offsets, holds) in (200..=1400).step_by(150).flat_map(|offsets| [(offsets, false), (offsets, true)]) {
+        let rig = Rig::new();
+        if !holds {
+            rig.hold_nothing();
+        }
+        rig.append(0..20, 0..offsets, 130).await;
+        rig.wait(3).await;
+        let figures = rig.engine.figures();
+        assert!(figures.unsealed_bytes < FILE_BYTES / 64, "{offsets} offsets: {figures:?}");
+    }
 }
 
 #[tokio::test(start_paused = true)]
@@ -281,7 +303,7 @@ async fn a_purge_reaches_a_spare_and_the_file_that_was_made_of_one() {
         let (rig, disk) = with_spares().await;
         let has_spare = || holders(&disk).iter().any(|path| path.to_string_lossy().ends_with(SPARE));
         // The value lies far behind the start of its file, where a reuse overwrites it late.
-        rig.append(2..22, 0..25, 900).await;
+        rig.trickle(2..22, 0..25, 900).await;
         plant(&rig).await;
         for base in (25..100).take_while(|_| !has_spare()) {
             rig.append(2..22, base..base + 1, 900).await;

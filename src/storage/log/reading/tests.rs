@@ -98,13 +98,12 @@ fn a_byte_flipped_anywhere_is_never_given_out() {
 
 #[test]
 fn a_reader_of_the_disk_finds_the_next_records_in_memory() {
-    const TAIL_BYTES: usize = 1 << 20;
+    const TAIL_BYTES: usize = 16 << 20;
     let root = tempfile::tempdir().unwrap();
     let (engine, mut log) = log_in(root.path(), TAIL_BYTES);
-    let append_some = |log: &mut PartitionLog| (0..30).for_each(|_| append(log, 2 * TAIL_BYTES / 30, 0));
+    let append_some = |log: &mut PartitionLog| (0..30).for_each(|_| append(log, TAIL_BYTES / 2 / 30, 0));
     append_some(&mut log);
-    assert!(!read(&log, 0).unwrap().is_empty());
-    log.home.tail.fit(|_| 4 * TAIL_BYTES);
+    assert!(log.read(0, 30, TAIL_BYTES, true).is_err(), "without readers, little is cached");
     append_some(&mut log);
     assert!(log.read(30, 60, TAIL_BYTES, true).is_ok_and(|found| !found.is_empty()));
     engine.close(true);

@@ -1,0 +1,181 @@
+//! Ranges of real files: they hold the stored batches, follow later changes, and are never made of damaged bytes.
+
+use std::os::unix::fs::FileExt;
+
+use bytes::Bytes;
+
+use super::*;
+use crate::engine::value_format::ValuePlace;
+use crate::engine::{Engine, EngineOptions, UpkeepRules, Write};
+use crate::keys::{self, Family};
+use ottla_base::env::Env;
+use ottla_records::{BatchBuilder, Timestamps};
+
+const LOG: LogNumber = 1;
+const END: Offset = 400;
+const MIB: u64 = 1 << 20;
+/// The last batches: too few for the read-ahead of the kernel.
+const SHORT_RUN: Range<Offset> = END - 45..END;
+
+struct Fixture {
+    engine: Engine,
+    _folder: tempfile::TempDir,
+}
+
+fn batch(offset: Offset, fill: u8) -> Bytes {
+    let mut batch = BatchBuilder::new(0);
+    batch.push(0, None, Some(&[fill; 16_000]), &[]);
+    ottla_records::stamp(batch.build(), offset, 0, Timestamps::Keep)
+}
+
+fn bytes_of((summary, range): &SummarizedRange) -> Option<Vec<u8>> {
+    let range = match range {
+        VerifiedBatches::InFile(range) => range,
+        VerifiedBatches::InBuffer(bytes) => return Some(bytes.to_vec()),
+    };
+    let mut bytes = vec![0; summary.bytes as usize];
+    let count = range.transfer(0..bytes.len(), &mut |file, at| file.read_at(&mut bytes, at))?;
+    assert_eq!(count.unwrap(), bytes.len());
+    Some(bytes)
+}
+
+impl Fixture {
+    /// `None` on a system that does not report what is cached.
+    async fn new() -> Option<Fixture> {
+        ottla_base::system::cached_pages(&tempfile::tempfile().unwrap(), 0)?;
+        let folder = tempfile::tempdir().unwrap();
+        let engine = Engine::open(&Env::real(), folder.path(), &EngineOptions::default()).unwrap();
+        let fixture = Fixture { engine, _folder: folder };
+        fixture.replace_from(0, b'a').await;
+        Some(fixture)
+    }
+
+    /// Truncates the log, fills it up to `END`, and seals it.
+    async fn replace_from(&self, from: Offset, fill: u8) {
+        let mut write = Write::new();
+        write.delete_range(Family::Batches, (keys::batch(LOG, from), keys::batch(LOG, END)));
+        (from..END).for_each(|offset| write.put_checked(keys::batch(LOG, offset), batch(offset, fill)));
+        self.engine.write(write).await.unwrap();
+        self.engine.keep_up(UpkeepRules { seals_all: true, ..UpkeepRules::default() }).await.unwrap();
+    }
+
+    fn read(&self, offsets: Range<Offset>, valid_for: Duration) -> Vec<SummarizedRange> {
+        let read = RangeRead { log: LOG, offsets, bytes_max: MIB, at_least_one: true, valid_for };
+        self.engine.verified_ranges(&read).unwrap_or_default()
+    }
+
+    /// Checks that a read returns consecutive batches, filled as `fill_of` says. Returns the offset after them.
+    fn check(&self, offsets: Range<Offset>, fill_of: impl Fn(Offset) -> u8) -> Offset {
+        let ranges = self.read(offsets.clone(), VALID_MAX);
+        let end = ranges.last().expect("a range").0.next_offset;
+        let found: Vec<_> = ranges.iter().flat_map(|range| bytes_of(range).unwrap()).collect();
+        let expected: Vec<_> = (offsets.start..end).flat_map(|offset| batch(offset, fill_of(offset))).collect();
+        assert!(found == expected && end <= offsets.end && found.len() as u64 <= MIB, "{offsets:?} ended at {end}");
+        end
+    }
+
+    /// The place of the block that has `offset`.
+    fn place(&self, offset: Offset) -> ValuePlace {
+        let offsets = offset..END;
+        let read = RangeRead { log: LOG, offsets, bytes_max: MIB, at_least_one: true, valid_for: VALID_MAX };
+        read.locate(&self.engine.0.store).unwrap().0[0].place
+    }
+
+    /// Evicts the file of the short run. False on a file system that keeps its files in memory.
+    fn evict(&self) -> bool {
+        let place = self.place(SHORT_RUN.start);
+        let files = &self.engine.0.store.files;
+        std::fs::File::open(files.path(place.file)).unwrap().sync_all().unwrap();
+        files.open_directly(place.file).unwrap().forget_cached().unwrap();
+        !files.get(place.file).unwrap().unwrap().has_middle_of(place)
+    }
+
+    /// Inverts one byte of the first block.
+    fn damage(&self, at: u64) {
+        self.damage_block(self.place(0), at);
+    }
+
+    fn damage_block(&self, place: ValuePlace, at: u64) {
+        let store = &self.engine.0.store;
+        let file = std::fs::File::options().read(true).write(true).open(store.files.path(place.file)).unwrap();
+        let mut byte = [0];
+        file.read_exact_at(&mut byte, place.at + at).unwrap();
+        file.write_all_at(&[!byte[0]], place.at + at).unwrap();
+    }
+}
+
+#[tokio::test]
+async fn ranges_hold_the_stored_batches_from_any_offset_and_up_to_any_end() {
+    let Some(fixture) = Fixture::new().await else { return };
+    for start in (0..END - 100).step_by(7) {
+        for end in [END, start + 40, END] {
+            assert!(fixture.check(start..end, |_| b'a') >= start + 24);
+        }
+    }
+}
+
+#[tokio::test]
+async fn known_blocks_are_not_used_after_a_truncation() {
+    let Some(fixture) = Fixture::new().await else { return };
+    let second = fixture.check(0..END, |_| b'a');
+    fixture.replace_from(second + 3, b'b').await;
+    let mut offset = 0;
+    while offset < END - 20 {
+        offset = fixture.check(offset..END, |offset| if offset < second + 3 { b'a' } else { b'b' });
+    }
+}
+
+#[tokio::test]
+async fn a_new_verification_finds_damage_in_any_field_and_revokes_the_earlier_one() {
+    // The base offset, the length, the leader epoch, the magic byte, the CRC, a record, and the second batch's offset.
+    for at in [7, 11, 15, 16, 18, 5000, batch(0, 0).len() as u64 + 7] {
+        let Some(fixture) = Fixture::new().await else { return };
+        fixture.check(0..END, |_| b'a');
+        fixture.damage(at);
+        assert!(fixture.read(0..END, Duration::from_nanos(1)).is_empty(), "byte {at}");
+        assert!(fixture.read(0..END, VALID_MAX).is_empty(), "byte {at}");
+    }
+}
+
+#[tokio::test]
+async fn an_expired_verification_is_neither_used_nor_sent() {
+    let Some(fixture) = Fixture::new().await else { return };
+    let brief = Duration::from_nanos(1);
+    assert_eq!(bytes_of(&fixture.read(0..END, brief)[0]), None);
+    fixture.damage(5000);
+    assert!(fixture.read(0..END, brief).is_empty());
+}
+
+#[tokio::test]
+async fn a_backup_ends_the_verifications_of_the_files_that_it_may_reload() {
+    let Some(fixture) = Fixture::new().await else { return };
+    fixture.check(0..END, |_| b'a');
+    fixture.damage(5000);
+    assert!(!fixture.read(0..END, VALID_MAX).is_empty());
+    let backup = tempfile::tempdir().unwrap();
+    fixture.engine.back_up(&backup.path().join("copy")).unwrap();
+    assert!(fixture.read(0..END, VALID_MAX).is_empty());
+}
+
+#[tokio::test]
+async fn a_short_run_that_is_not_cached_is_read_into_one_of_two_buffers() {
+    let Some(fixture) = Fixture::new().await.filter(Fixture::evict) else { return };
+    let is_buffered = |ranges: &[SummarizedRange]| matches!(ranges[0].1, VerifiedBatches::InBuffer(_));
+    for start in SHORT_RUN.take(20) {
+        assert_eq!(fixture.check(start..END, |_| b'a'), END);
+    }
+    let [first, second, third] = [(); 3].map(|()| fixture.read(SHORT_RUN, VALID_MAX));
+    assert_eq!([&first, &second, &third].map(|ranges| is_buffered(ranges)), [true, true, false]);
+    drop(first);
+    assert!(!is_buffered(&fixture.read(SHORT_RUN, VALID_MAX)), "the third read has cached it");
+    assert!(fixture.evict() && is_buffered(&fixture.read(SHORT_RUN, VALID_MAX)));
+}
+
+#[tokio::test]
+async fn a_direct_read_finds_damage_in_any_field() {
+    for at in [7, 11, 15, 16, 18, 5000, batch(0, 0).len() as u64 + 7] {
+        let Some(fixture) = Fixture::new().await.filter(Fixture::evict) else { return };
+        fixture.damage_block(fixture.place(SHORT_RUN.start), at);
+        assert!(fixture.evict() && fixture.read(SHORT_RUN, VALID_MAX).is_empty(), "byte {at}");
+    }
+}
