@@ -1,15 +1,13 @@
 """Old records of one of 500 partitions are read from the disk while the producers go on, and what is written meanwhile.
 
-Both brokers are written to at the same time, which halves the wait. The disk counts the reads of everybody, so Ottla is
-read first, with the reads of its own sealing included, and it is stopped before Kafka is read. Bytes written are
-counted when the broker has settled, so that nothing is left out that it has put off.
+The brokers run one after the other, so that each has the machine to itself. Bytes written are counted when the broker
+has settled, so that nothing is left out that it has put off.
 """
 
 import shutil
 import subprocess
 import time
 from argparse import Namespace
-from contextlib import ExitStack
 from pathlib import Path
 
 from bench import cold, replay, wire
@@ -24,7 +22,7 @@ from harness.gauges import io_of, metrics
 TOPIC, PARTITIONS, RECORD_BYTES = "busy", 500, 16_000
 # What is read was written in the first seconds, half as many as it has to be old.
 READ_SHARE = 0.5
-# Kafka is written to for so much longer, while Ottla is read and settles.
+# The writes go on for about so much longer, while the broker is read.
 LONGER_S = 75
 WARM_UP_S, TELL_S = 2, 30
 # Kafka reads the last page of every partition again for its next append: that is over before the reads are counted.
@@ -46,24 +44,20 @@ def measure(contestants: list[Contestant], options: Namespace, work: Path, resul
     """`options`: rates (bytes a second), older_than (seconds), per_request, rounds."""
     for rate in options.rates:
         seconds = options.older_than * (1 + READ_SHARE)
-        need_room(work, rate * (seconds + LONGER_S) * len(contestants))
-        subjects = [contestant.subject(work, f"busy-{rate}") for contestant in contestants]
-        with ExitStack() as everything:
-            stacks = [everything.enter_context(ExitStack()) for _ in subjects]
-            for subject, stack in zip(subjects, stacks):
-                stack.enter_context(subject.running([wire.broker_ready(), *wire.topic(TOPIC, PARTITIONS)]))
-            writers = [stack.enter_context(replay.writing(subject, TOPIC, {
-                "partitions": PARTITIONS, "record": RECORD_BYTES, "batch": 0, "rate": rate,
-                "per-request": options.per_request})) for subject, stack in zip(subjects, stacks)]
-            end = time.monotonic() + seconds
-            while (left := end - time.monotonic()) > 0:
-                say(f"writing at {rate / 1e6:g} MB/s, {left:.0f} s until the reads")
-                time.sleep(min(left, TELL_S))
-            for subject, writer, stack in zip(subjects, writers, stacks):
+        need_room(work, 2 * rate * (seconds + LONGER_S))
+        for contestant in contestants:
+            subject = contestant.subject(work, f"busy-{rate}")
+            load = {"partitions": PARTITIONS, "record": RECORD_BYTES, "batch": 0, "rate": rate,
+                    "per-request": options.per_request}
+            with (subject.running([wire.broker_ready(), *wire.topic(TOPIC, PARTITIONS)]),
+                  replay.writing(subject, TOPIC, load) as writer):
+                end = time.monotonic() + seconds
+                while (left := end - time.monotonic()) > 0:
+                    say(f"{subject.name}: writing at {rate / 1e6:g} MB/s, {left:.0f} s until the reads")
+                    time.sleep(min(left, TELL_S))
                 read(subject, rate, options, results)
                 results.note(f"busy-{rate}", subject.name, finish(subject, writer))
-                stack.close()
-                shutil.rmtree(subject.data)
+            shutil.rmtree(subject.data)
 
 
 def rows(options: Namespace) -> list[Row]:

@@ -28,7 +28,7 @@ PARTITIONS, USUAL_S, POLL_S, WORK_LIMIT_S = 12, 5, 0.25, 1800
 # A virtual machine may stall its disk for some seconds after memory was freed.
 PAUSE_S = 5
 STEADY = {"record": 1000, "batch": 0, "rate": 500_000, "in-flight": 16}
-SETTINGS = {"ottla.idle.memory.percent": "0", "remote.log.manager.task.interval.ms": "1000"}
+SETTINGS = {"remote.log.manager.task.interval.ms": "1000"}
 WORKS = {"sealing": "sealing", "replay": "a cold replay", "upload": "a tier upload"}
 ROWS = [
     Row("usual_p99_ms", "usual p99", "ms", 2),

@@ -17,6 +17,7 @@ def description(work):
         "cores": f"{len(os.sched_getaffinity(0))} usable of {os.cpu_count()}",
         "memory": f"{memory_bytes() / 1e9:.1f} GB",
         "kernel": f"{platform.system()} {platform.release()}",
+        "TCP congestion control": Path("/proc/sys/net/ipv4/tcp_congestion_control").read_text().strip(),
         "disk": f"{file_system(work)}; write and fdatasync of 4 KiB: {sync_ms(work):.2f} ms (median of {SYNCS})",
         "Java": first_line(["java", "-version"]),
     }

@@ -1,7 +1,8 @@
 """The peak of resident memory while many consumers catch up on 50 partitions, with and without a limit.
 
-Every consumer reads all partitions, with the fetch sizes of the Java client. Each case has a process of its own, whose
-peak the kernel keeps. A broker that takes half of the machine's memory is killed, and its consumers count as not ended.
+Every consumer reads all partitions, with the fetch sizes of the Java client. Each case starts with nothing in the
+page cache, and has a process of its own, whose peak the kernel keeps. A broker that takes half of the machine's
+memory is killed, and its consumers count as not ended.
 """
 
 import shutil
@@ -9,7 +10,7 @@ import time
 from argparse import Namespace
 from pathlib import Path
 
-from bench import machine, replay, wire
+from bench import cold, machine, replay, wire
 from bench.load import ROOM, need_room
 from bench.progress import say
 from bench.results import Results
@@ -39,9 +40,7 @@ def measure(contestants: list[Contestant], options: Namespace, work: Path, resul
             settle([subject])
         for limit in (0, options.memory_limit) if subject.name == "ottla" else (0,):
             if subject.name == "ottla":
-                # Without a limit the caches would take the idle memory, as Kafka's page cache does uncounted.
                 subject.settings[SETTING] = str(limit or -1)
-                subject.settings["ottla.idle.memory.percent"] = "25" if limit else "0"
                 subject.prepare()
             for consumers in options.consumers:
                 lag_bytes = max(RESPONSE_BYTES, SIZES * options.size // consumers)
@@ -66,6 +65,7 @@ def rows(options: Namespace) -> list[Row]:
 def catch_up(subject: Subject, consumers: int, lag_bytes: int) -> dict[str, float]:
     """Starts the broker, and lets the consumers read."""
     say(f"{subject.name}: {consumers} consumers read up to {lag_bytes / 1e6:.0f} MB each")
+    cold.forget(subject.data)
     most_bytes, peak_bytes = machine.memory_bytes() // 2, 0
     try:
         with subject.running([wire.broker_ready(), wire.topic_ready(TOPIC, PARTITIONS)]):

@@ -49,6 +49,11 @@ def _load(workload: str, client: str, headlines: str = "") -> list[Line]:
         Line(f"{workload}.{verb}_cpu", f"{client}: broker CPU time per GB {verb}d", "s"))]
 
 
+def _reads(case: str, title: str, headline: str = "") -> list[Line]:
+    return [Line(f"reads.{case}.mb_per_s", f"{title}: throughput", "MB/s", headline),
+            Line(f"reads.{case}.cpu", f"{title}: broker CPU time per GB", "s")]
+
+
 SECTIONS = [
     Section("start", "Startup and idle memory", "start", """
         Startup is measured from the launch of the process until the first successful produce request. Kafka's data
@@ -86,10 +91,26 @@ SECTIONS = [
         each; more connections can reach a higher rate. In the last workload, each of 64 producers sends one record and
         waits for the response.
 
-        Ottla's CPU time for producing includes [sealing](reference/glossary.md), which starts without delay here. When
-        serving consumers, Ottla verifies each batch and copies it into the socket, whereas Kafka uses `sendfile`.""",
+        Ottla's CPU time for producing includes [sealing](reference/glossary.md), which starts without delay here.""",
             [*_load("1KiB", "Java tools", "produce"), *_load("raw-16", "Minimal client", "produce consume"),
              *_load("small", "Single records")]),
+    Section("reads", "Consumers catching up", "reads", """
+        Each round writes 2 GB in 16 KB batches, and reads them when the broker is idle again. The single records are
+        250 MB, and the TLS topic has 1 GB. A minimal client asks for 1 MiB of each partition, without a fetch session.
+        The brokers take turns, and three rounds follow a warm-up round. For the cold rows, the files of both are
+        evicted from the page cache. Beside the producers, the CPU time includes theirs. The next row subtracts what they
+        needed alone in the two seconds before.
+
+        Ottla verifies what it reads from the device, and Kafka does not. On loopback, Ottla selects the congestion
+        control `reno`, and Kafka keeps the host's. That favours Ottla on a host that uses BBR.""", [
+        *_reads("once", "4 consumers, 16 partitions"), *_reads("four-times", "The same, read four times at once"),
+        *_reads("many", "500 consumers, 5 of 500 partitions each", "500 consumers catching up: throughput"),
+        Line("reads.limited.mb_per_s", "The same with a memory limit of 256 MB: throughput", "MB/s"),
+        *_reads("small", "16 consumers, batches of one 200-byte record"),
+        *_reads("cold", "Cold, 4 consumers, 16 partitions", "Reading with an empty page cache: throughput"),
+        *_reads("beside", "Cold, one of 500 partitions at a time, beside producers at 20 MB/s"),
+        Line("reads.beside.reading_cpu", "The same without the producers' estimated share", "s"),
+        *_reads("tls", "TLS, 16 partitions, read twice at once")]),
     Section("syncs", "Slow fsync", "syncs --size 500M --warm-ups 2", """
         This benchmark adds 2 ms to each of Ottla's fsyncs. Kafka does not wait for an fsync, so it is not slowed down.
         Its latency is not measured here, but Ottla's cannot be lower than the duration of one fsync.
@@ -107,25 +128,16 @@ SECTIONS = [
     Section("busy", "Reading old records", "busy --rates 20M --per-request 1", """
         Producers send 16 KB batches to 500 partitions in turn, at 20 MB/s. Meanwhile, batches older than two minutes
         are read from disk, one partition at a time. Ottla writes most batches twice, first to a shared log and then
-        grouped by partition, so that these reads are sequential. Both brokers are written to at the same time. Ottla
-        is read first and then stopped, so Kafka is read on a less busy machine. A round takes only a few seconds.
-
-        Ottla [throttles these reads](decisions/0035-spare-capacity.md) while its producers' writes take longer than
-        usual. Its read throughput therefore varies widely with the latency of the disk and the load on the CPU.""", [
+        grouped by partition, so that these reads are sequential. The brokers run one after the other. A round
+        takes only a few seconds.""", [
         Line("busy-20000000.mb_per_s", "Read throughput", "MB/s"),
         Line("busy-20000000.disk_reads", "Disk reads per MB"),
         Line("busy-20000000.written", "Bytes written per byte produced")]),
-    Section("memory", "Many consumers catching up", "memory", """
+    Section("memory", "Memory with many consumers", "memory", """
         Each consumer reads 50 partitions, with the fetch sizes of the Java client. Each case runs once, directly after
-        a restart, so Kafka's JVM is not warmed up. Kafka reads from the page cache, and Ottla from disk. With 500
-        consumers, Ottla reduces responses to as little as 128 KiB to [save memory](operate/sizing.md), so the consumers
-        need many more requests.
-
-        By default, Ottla enlarges its caches while the machine has free memory. The rows without a limit disable that
-        (`ottla.idle.memory.percent=0`), because Kafka's page cache is not counted either. The other rows set
-        `ottla.memory.bytes` to 256 MB.""", [
-        Line(f"memory-{limit}.{consumers}.{name}", f"{consumers} consumers{said}: {title}", unit,
-             "500 consumers catching up: throughput" if (limit, consumers, name) == (0, 500, "mb_per_s") else "")
+        a restart and with an empty page cache, so Kafka's JVM is not warmed up. The rows with a
+        [memory limit](operate/sizing.md) set `ottla.memory.bytes` to 256 MB.""", [
+        Line(f"memory-{limit}.{consumers}.{name}", f"{consumers} consumers{said}: {title}", unit)
         for limit, said in ((0, ""), (256_000_000, ", memory limit")) for consumers in (16, 500)
         for name, title, unit in (("peak_mb", "peak resident memory", "MB"), ("mb_per_s", "throughput", "MB/s"))]),
     Section("mirror", "Mirroring from Kafka", "mirror --size 400M --warm-ups 2", """

@@ -1,7 +1,7 @@
-//! Many consumers that catch up, each on all partitions of a topic, with the fetch sizes of the Java client.
+//! Many consumers that catch up, each on some or all partitions of a topic, with the fetch sizes of the Java client.
 //!
-//! Each begins at another place, so that they do not share what a cache holds. A response is taken apart as it arrives
-//! and is never kept: 500 of them at once would fill the memory of the machine.
+//! Unless they read everything, each begins at another place. A response is taken apart as it arrives and is never
+//! kept: 500 of them at once would fill the memory of the machine.
 
 use std::io::{self, BufRead, BufReader, Read};
 use std::net::TcpStream;
@@ -17,7 +17,8 @@ const BATCH_HEAD: i64 = 27;
 pub fn lagging(options: &Options) -> Outcome<String> {
     let (broker, topic) = (options.text("broker", None)?, options.text("topic", None)?);
     let (partitions, connections) = (options.number("partitions", None)?, options.number("connections", None)?.max(1));
-    let records = options.number("records", None)? as i64;
+    let records = options.number("records", Some(i64::MAX as u64))? as i64;
+    let width = options.number("width", Some(partitions))?;
     until_led(&broker, &topic, partitions)?;
     let ends = ends(&mut Peer::connect(&broker)?, &topic, partitions)?;
     let shortest = ends.iter().map(|end| end.offset).min().unwrap_or(0);
@@ -25,7 +26,8 @@ pub fn lagging(options: &Options) -> Outcome<String> {
     let done = Arc::new(AtomicU64::new(0));
     let run = together(connections, |number| {
         let offset = (shortest - records) * number as i64 / connections as i64;
-        let mut cursors: Vec<Cursor> = ends.iter().map(|end| Cursor { partition: end.partition, offset }).collect();
+        let own = (0..width).map(|index| ((number * width + index) % partitions) as i32);
+        let mut cursors: Vec<Cursor> = own.map(|partition| Cursor { partition, offset }).collect();
         let (mut peer, topic, done) = (Peer::connect(&broker)?, topic.clone(), done.clone());
         Ok(move |_: Instant| {
             let mut latencies = Vec::new();

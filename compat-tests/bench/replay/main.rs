@@ -48,7 +48,8 @@ usage: replay <command> --broker HOST:PORT --topic NAME [option value]...
   tail     --seconds N --connections N         every connection reads every partition from its end, for N seconds
            --partitions 1  --bytes N           or until it has read N bytes of batches
   lagging  --partitions N --connections N      every connection reads every partition, each from another place
-           --records N                         so many records of each partition
+           --records N                         only so many records of each partition
+           --width N                           only so many partitions each, taken in turn
   single   --seconds N                         one request at a time to partition 0; --record and --batch as above
            --per-second 0                      so many requests, without waiting for answers
   watch    --seconds N --idle TOPIC:N,...      as single, until a fetch session with these topics too has the record
