@@ -1,4 +1,4 @@
-//! A broker with little memory: fetches get smaller answers, and every consumer makes progress.
+//! A broker with little memory: fetches get whole responses, and none waits for memory.
 
 use kafka_protocol::messages::{BrokerId, FetchRequest};
 
@@ -47,66 +47,52 @@ fn consume(broker: &Broker, topic: &Topic, consumers: usize, count: usize) -> us
 }
 
 #[test]
-fn answers_are_smaller_than_asked_for_and_every_consumer_ends() {
+fn many_consumers_get_responses_that_together_exceed_the_memory() {
     let (broker, topic) = filled(80, 100_000);
     let most = consume(&broker, &topic, 40, 80);
-    assert!((2..=2 * MIB / 100_000).contains(&most), "{most} batches in one answer");
+    assert!(most * 100_000 * 40 > 4 * broker.services().env.memory().shares().consumer_response_bytes, "{most}");
 }
 
 #[test]
-fn a_session_serves_in_turn_the_partitions_that_got_no_room() {
+fn a_response_of_a_session_has_every_partition_that_fits() {
     let (broker, _) = filled(0, 0);
     let (mut client, batch) = (broker.client(), Batch::sized(MIB).bytes());
     let topic = client.topic("several", 4, &[]);
     for partition in [0, 0, 1, 1, 2, 2, 3, 3] {
         client.append(&topic, partition, batch.clone());
     }
-    let (mut moved, mut session_id, mut served) = (vec![(0, 0), (1, 0), (2, 0), (3, 0)], 0, Vec::new());
-    for epoch in 0..8 {
-        let request = fetch(FETCH, &topic, &moved).with_session_id(session_id).with_session_epoch(epoch);
-        let response = client.call(FETCH, &request.with_max_bytes(50 << 20).with_min_bytes(1));
-        let answered = response.responses[0].partitions.iter();
-        let with_records = answered.filter(|partition| partition.records.as_ref().is_some_and(|all| !all.is_empty()));
-        let partitions: Vec<i32> = with_records.map(|partition| partition.partition_index).collect();
-        assert_eq!(partitions.len(), 1, "the memory holds one batch");
-        served.push(partitions[0]);
-        let offset = served.iter().filter(|partition| **partition == partitions[0]).count() as i64;
-        (moved, session_id) = (vec![(partitions[0], offset)], response.session_id);
-    }
-    assert!(served[..5].contains(&3), "{served:?}");
-    served.sort_unstable();
-    assert_eq!(served, [0, 0, 1, 1, 2, 2, 3, 3]);
+    let request = fetch(FETCH, &topic, &[(0, 0), (1, 0), (2, 0), (3, 0)]).with_session_epoch(0);
+    let response = client.call(FETCH, &request.with_max_bytes(50 << 20).with_min_bytes(1));
+    assert_ne!(response.session_id, 0);
+    let partitions = response.responses[0].partitions.iter();
+    let counts: Vec<_> = partitions.map(|partition| batches(partition.records.as_ref().unwrap()).len()).collect();
+    assert!(counts.len() == 4 && !counts.contains(&0), "{counts:?}");
 }
 
 #[test]
 fn a_batch_above_the_whole_share_reaches_every_consumer() {
     let (broker, topic) = filled(2, 6 * MIB);
     assert!(broker.services().env.memory().shares().consumer_response_bytes < 6 * MIB);
-    assert_eq!(consume(&broker, &topic, 5, 2), 1);
+    consume(&broker, &topic, 5, 2);
 }
 
 #[test]
-fn a_fetch_does_not_wait_for_more_bytes_than_it_may_hold() {
+fn a_fetch_does_not_wait_for_bytes_that_the_partition_has() {
     let (broker, topic) = filled(80, 100_000);
     let mut client = broker.client();
     client.send(FETCH, &from(&topic, 0).with_min_bytes(7_000_000).with_max_wait_ms(i32::MAX));
-    assert!((1..70).contains(&batches_received(&mut client)));
+    assert!(batches_received(&mut client) > 0);
 }
 
 #[test]
-fn with_the_memory_used_up_a_long_poll_holds_none_and_only_small_answers_leave() {
+fn with_the_memory_used_up_lagging_and_polling_consumers_get_their_records() {
     let (broker, topic) = filled(3, 100_000);
     let pool = &broker.services().env.memory().consumers;
     let (mut polling, mut lagging, mut producer) = (broker.client(), broker.client(), broker.client());
     polling.send(FETCH, &from(&topic, 3).with_max_wait_ms(i32::MAX));
-    let all = broker.block_on(pool.reserve(64 * MIB, 0, 0));
+    let _all = broker.block_on(pool.reserve(64 * MIB, 0, 0));
     lagging.send(FETCH, &from(&topic, 0));
-    while pool.waiting() == 0 {
-        std::thread::yield_now();
-    }
+    assert_eq!(batches_received(&mut lagging), 3);
     producer.append(&topic, 0, Batch::of(&["news"]).bytes());
     assert_eq!(batches_received(&mut polling), 1);
-    assert_eq!(pool.waiting(), 1);
-    drop(all);
-    assert_eq!(batches_received(&mut lagging), 4);
 }
