@@ -4,13 +4,15 @@
 //! a backup. Other users of the machine can never read any part of a copy, since it holds records and passwords.
 
 use std::fs::{self, File, Permissions};
-use std::io::{self, Write as _};
-use std::os::unix::fs::{MetadataExt, PermissionsExt};
+use std::io::{self, Read as _, Write as _};
+use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
 
+use memmap2::MmapMut;
+
 use super::durable::create_durably;
-use ottla_base::formats;
 use ottla_base::ids::{Offset, PartitionIndex, TopicIdPartition, WallMillis};
+use ottla_base::{formats, system};
 
 /// Name of the manifest's file.
 pub const MANIFEST: &str = "backup.json";
@@ -22,6 +24,10 @@ const LOST_AND_FOUND: &str = "lost+found";
 
 /// The permission bits for other users.
 const OTHERS: u32 = 0o007;
+
+/// The size of one read of a copy, and the alignment that its buffer has at least.
+const COPY_BYTES: usize = 2 << 20;
+const PAGE_BYTES: usize = 4096;
 
 /// What a backup holds.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
@@ -161,12 +167,30 @@ pub fn own_copies(folder: &Path) -> io::Result<()> {
 
 /// Copies a file with its modification time, by which a rebuild of the index tells the newer of two copies of a batch.
 pub fn copy_with_time(from: &Path, to: &Path) -> io::Result<()> {
-    let modified = fs::metadata(from)?.modified()?;
-    // A faulty read may have left wrong bytes in the page cache.
-    ottla_base::system::forget_cached(&File::open(from)?)?;
-    fs::copy(from, to)?;
+    let source = fs::metadata(from)?;
+    let mut copy = File::options().write(true).create(true).truncate(true).mode(source.mode()).open(to)?;
+    copy.set_permissions(source.permissions())?;
+    copy_from_device(from, source.len(), &mut copy)?;
     // Some network file systems cannot set times, and the copy is complete without.
-    let _ = fs::File::open(to).and_then(|copy| copy.set_modified(modified));
+    let _ = copy.set_modified(source.modified()?);
+    Ok(())
+}
+
+/// Copies `length` bytes as they are on the device, and leaves the page cache as it is: a broker may trust its pages.
+fn copy_from_device(from: &Path, length: u64, to: &mut File) -> io::Result<()> {
+    let direct = system::open_direct(File::options().read(true), from, PAGE_BYTES)?;
+    let mut source = direct.map_or_else(|| File::open(from), Ok)?;
+    let mut buffer = MmapMut::map_anon(COPY_BYTES)?;
+    system::advise_huge_pages(&buffer);
+    let mut copied = 0;
+    while copied < length {
+        let count = source.read(&mut buffer)?;
+        if count == 0 {
+            return Err(io::ErrorKind::UnexpectedEof.into());
+        }
+        to.write_all(&buffer[..count])?;
+        copied += count as u64;
+    }
     Ok(())
 }
 

@@ -1,5 +1,6 @@
 """A block that was verified, and is then damaged on the device, is not served."""
 
+import subprocess
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -41,3 +42,26 @@ def test_damage_is_not_served(work: Path, state: str, place: str) -> None:
             with suppress(*CLOSED):
                 is_right = records.startswith(fetch(Speaker(site.connect()), "events", *reader)["records"] or b"")
                 assert is_right, f"damaged bytes were served for (offset, size) {reader}"
+
+
+@pytest.mark.parametrize("command", ["verify", "copy"])
+def test_backup_commands_do_not_load_damage_into_trusted_pages(work: Path, command: str) -> None:
+    def run(*arguments: str | Path) -> subprocess.CompletedProcess[str]:
+        return subprocess.run([site.entry.target.program, *arguments], capture_output=True, text=True, check=False)
+
+    with Site(work, FROM_FILES) as site:
+        site.create("events")
+        values = site.fill("events", COUNT, RECORD_BYTES)
+        site.seal(values[-1])
+        assert run("backup", "--data-dir", site.entry.data, work / "linked").returncode == 0
+        records = fetch(Speaker(site.connect()), "events")["records"]
+        (path,) = site.holders("sealed", values[DAMAGED])
+        flip_bit(path, path.read_bytes().index(values[DAMAGED]))
+        if command == "verify":
+            done = run("verify", "--without-keys", work / "linked")
+            assert done.returncode == 1 and f"{COUNT - 1} records" in done.stdout, done
+        else:
+            assert run("backup", "--copy", "--data-dir", site.entry.data, work / "copy").returncode == 0
+        with suppress(*CLOSED):
+            is_right = records.startswith(fetch(Speaker(site.connect()), "events")["records"] or b"")
+            assert is_right, "damaged bytes were served"

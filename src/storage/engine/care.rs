@@ -140,7 +140,7 @@ impl Engine {
 
     /// Has every block verified again before it is sent.
     pub(crate) fn forget_verifications(&self) {
-        *self.0.store.files.watch().verifications.lock() = Default::default();
+        self.0.store.files.forget_verifications();
     }
 
     /// One step of the scrubber. Returns the bytes that it has read, and whether a pass is complete. Blocking.

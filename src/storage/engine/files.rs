@@ -268,15 +268,13 @@ impl DataFiles {
     pub(super) fn back_up_sealed(&self, to: &Path) -> io::Result<()> {
         let numbers = value_format::list(&*self.disk, &folder_of(&self.folder, SEALED), COMPLETE)?;
         let mut numbers = numbers.into_iter().map(|number| number | SEALED);
-        numbers.try_for_each(|number| {
-            self.before_backup(number);
-            backups::link_or_copy(&self.path(number), &path_of(to, number))
-        })
+        numbers.try_for_each(|number| backups::link_or_copy(&self.path(number), &path_of(to, number)))
     }
 
-    /// Forgets the verifications of a file, because a copy reloads its pages from the device.
-    pub(super) fn before_backup(&self, number: FileNumber) {
-        self.watch.verifications.lock().forget_from(number, 0);
+    /// Has every block verified again before it is sent, also by the responses that have a range of it.
+    pub(super) fn forget_verifications(&self) {
+        *self.watch.verifications.lock() = Default::default();
+        self.open.lock().files.values().for_each(|(file, _)| _ = file.misses.fetch_add(1, Ordering::Relaxed));
     }
 }
 

@@ -4,7 +4,7 @@
 //! Invariants: nothing is written; RocksDB is opened read-only and writes no info log; the caller holds the directory's
 //! lock.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::Bound;
 use std::path::{Path, PathBuf};
@@ -26,6 +26,7 @@ use super::rows::{RowView, RowVisitor};
 use super::sealed_file::examine_sealed;
 use super::small_store::KeyAndValue;
 use super::value_format::{self, FileNumber, Position, SEALED, VALUES, VALUES_FOLDER, ValuePlace, path_of};
+use super::windowed_file::WindowedFile;
 use super::write::StorageFailure;
 use super::{audit, catalog, rocks_files};
 use crate::findings::{Finding, Severity};
@@ -99,6 +100,8 @@ pub struct Frozen {
     rows: DB,
     /// The file that was read last.
     open: Mutex<Option<(FileNumber, Arc<dyn DiskFile>)>>,
+    /// The files with findings. They are read past the page cache, which must not get their bytes.
+    damaged: BTreeSet<PathBuf>,
     groups: BTreeMap<FileNumber, Vec<ValueGroup>>,
     position: Option<Position>,
     overlays: BTreeMap<Family, Overlay>,
@@ -121,8 +124,9 @@ impl Frozen {
         let rows = folder.join("rows");
         let db = open_read_only(&rows, &quiet_options())?;
         let overlays = FAMILIES.map(|family| (family, Overlay::default())).into();
-        let (open, groups) = Default::default();
-        let mut frozen = Frozen { folder: folder.to_owned(), rows: db, open, groups, position: None, overlays };
+        let (open, damaged, groups) = Default::default();
+        let mut frozen =
+            Frozen { folder: folder.to_owned(), rows: db, open, damaged, groups, position: None, overlays };
         let row = frozen.value(Family::State, &keys::position())?;
         if let Some(row) = row {
             frozen.position = Position::decode(&row);
@@ -138,6 +142,8 @@ impl Frozen {
         if thorough && let Err(failure) = frozen.check_blocks(findings, read_bytes) {
             findings.push(Finding::damage(&rows, None, failure.0));
         }
+        frozen.damaged = findings.iter().map(|finding| finding.file.clone()).collect();
+        *frozen.open.get_mut() = None;
         Ok(frozen)
     }
 
@@ -152,9 +158,8 @@ impl Frozen {
         })?;
         for number in sealed {
             // The audit has reported a file that is missing.
-            let (Ok(file), path) = (self.file(number), path_of(&self.folder, number)) else { continue };
-            // The device is what is examined. If the pages stay, they are examined instead.
-            let _ = file.forget_cached();
+            let path = path_of(&self.folder, number);
+            let Ok(file) = WindowedFile::on_device(&path) else { continue };
             match examine_sealed(&*file, number, &|bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed)) {
                 Ok(wrong) => {
                     findings.extend(wrong.into_iter().map(|(at, what)| Finding::damage(&path, Some(at), what)))
@@ -170,7 +175,11 @@ impl Frozen {
         match open.as_ref().filter(|(open, _)| *open == number) {
             Some((_, file)) => Ok(file.clone()),
             None => {
-                Ok(open.insert((number, KernelDisk.open(&path_of(&self.folder, number), OpenMode::Cached)?)).1.clone())
+                let path = path_of(&self.folder, number);
+                let is_damaged = self.damaged.contains(&path);
+                let file =
+                    if is_damaged { WindowedFile::on_device(&path) } else { KernelDisk.open(&path, OpenMode::Cached) };
+                Ok(open.insert((number, file?)).1.clone())
             }
         }
     }
@@ -181,7 +190,8 @@ impl Frozen {
         let (last, flushed) = (numbers.last().copied(), self.position);
         let mut met = flushed.is_none();
         for number in numbers.into_iter().filter(|number| thorough || flushed.is_none_or(|from| *number >= from.file)) {
-            let file = StoredFile::open(&KernelDisk, &folder, number)?;
+            let path = path_of(&self.folder, number);
+            let file = StoredFile::over(WindowedFile::on_device(&path)?, path, number)?;
             let begin = match flushed {
                 Some(position) if !thorough && file.number == position.file => position.at,
                 _ => 0,

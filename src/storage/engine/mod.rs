@@ -69,6 +69,7 @@ mod values;
 mod verifications;
 mod volume;
 mod watched_file;
+mod windowed_file;
 mod write;
 mod writers;
 

@@ -9,15 +9,14 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bytes::Bytes;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use super::batch_rows::{BatchRow, ID_END, key_of};
 use super::blocks::SealedBlock;
 use super::catalog::{self, FileRow};
-use super::direct::{self, block_start};
-use super::disk::{DiskFile, unless_missing};
+use super::direct;
+use super::disk::unless_missing;
 use super::groups::StoredFile;
 use super::inspection::{checked_batches, is_sound_batch};
 use super::io_budget::IoClass;
@@ -26,13 +25,12 @@ use super::rows::visit_decoded;
 use super::sealed_file::examine_blocks;
 use super::store::Store;
 use super::value_format::{self, FileNumber, SEALED, VALUES, folder_of};
+use super::windowed_file::WindowedFile;
 use super::write::{StorageFailure, io_failed};
 use crate::keys::Family;
 use ottla_base::pacing::time_at_rate;
 use ottla_base::sabotage::{self, RepairSabotage};
 
-/// The size of one read.
-const WINDOW_BYTES: u64 = 256 << 10;
 /// While clients use the disk, the rate is divided by this.
 const BUSY_DIVISOR: f64 = 4.0;
 /// A long pass looks for missing files again after this many files.
@@ -60,14 +58,6 @@ pub(super) struct ScrubPace {
     pub bytes_per_second: Option<u64>,
     /// The bytes that were read, and the clients' use of the disk at the last pause.
     pub progress: Mutex<(u64, u64)>,
-}
-
-/// A file that is read in aligned windows, at the pace of the scrubber.
-struct PacedFile {
-    file: Arc<dyn DiskFile>,
-    length: u64,
-    window: Mutex<(u64, Bytes)>,
-    pace: Arc<ScrubPace>,
 }
 
 impl Scrubber {
@@ -191,7 +181,12 @@ fn examine(pace: &Arc<ScrubPace>, number: FileNumber) -> io::Result<Option<Strin
     let Store { files, values, .. } = &*pace.store;
     let (end, file) = (values.end(), files.open_directly(number)?);
     let length = if number == end.file { end.at } else { file.length()? };
-    let file = PacedFile { file, length, window: Mutex::default(), pace: pace.clone() };
+    let pace = pace.clone();
+    let read_window = move |at, bytes| {
+        let window = IoClass::Optional.run(|| direct::read_exact(&*file, at, bytes))?;
+        pace.wait(bytes as u64).map(|()| window)
+    };
+    let file = WindowedFile::new(length, Box::new(read_window));
     if number & SEALED == 0 {
         let findings = StoredFile::over(Arc::new(file), files.path(number), number)?.walk(0, false, &mut |_, _| Ok(()));
         return Ok(findings?.first().map(|it| format!("at byte {}: {}", it.at.unwrap_or(0), it.what)));
@@ -208,43 +203,5 @@ fn examine(pace: &Arc<ScrubPace>, number: FileNumber) -> io::Result<Option<Strin
 fn report(store: &Store, file: FileNumber, reason: &str) {
     if !sabotage::on_in_repair(RepairSabotage::ScrubberBlind) {
         store.files.damage().report(file, &reason);
-    }
-}
-
-impl DiskFile for PacedFile {
-    fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize> {
-        let (start, window) = &mut *self.window.lock();
-        let count = self.length.saturating_sub(at).min(buffer.len() as u64) as usize;
-        let mut filled = 0;
-        while filled < count {
-            let next = at + filled as u64;
-            if !(*start..*start + window.len() as u64).contains(&next) {
-                let (from, bytes) = (block_start(next), WINDOW_BYTES.min(self.length - block_start(next)));
-                *window = IoClass::Optional.run(|| direct::read_exact(&*self.file, from, bytes as usize))?;
-                *start = from;
-                self.pace.wait(bytes)?;
-            }
-            let available = &window[(next - *start) as usize..];
-            let part = available.len().min(count - filled);
-            buffer[filled..filled + part].copy_from_slice(&available[..part]);
-            filled += part;
-        }
-        Ok(count)
-    }
-
-    fn length(&self) -> io::Result<u64> {
-        Ok(self.length)
-    }
-
-    fn write(&self, _bytes: &[u8], _at: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn set_length(&self, _length: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        Ok(())
     }
 }

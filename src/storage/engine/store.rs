@@ -373,9 +373,7 @@ impl Store {
         // A commit is in the rows a moment before it counts as published.
         drop(unpublished.unwrap_or_else(|| self.pending.lock()));
         // Recovery replays the commits after the checkpoint's position, so the copy may end at any later commit.
-        self.values
-            .back_up(&folders[0], &|number| self.files.before_backup(number))
-            .map_err(io_failed("cannot back up the active data files (value log)"))?;
+        self.values.back_up(&folders[0]).map_err(io_failed("cannot back up the active data files (value log)"))?;
         self.files.back_up_sealed(to).map_err(io_failed("cannot back up the data files"))
     }
 }

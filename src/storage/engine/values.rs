@@ -450,11 +450,10 @@ impl ValueLog {
 
     /// Hard-links every closed file into the folder `to`, or copies it across file systems. Copies the published part
     /// of the last file. No file may be deleted meanwhile.
-    pub(super) fn back_up(&self, to: &Path, before_file: &dyn Fn(FileNumber)) -> io::Result<()> {
+    pub(super) fn back_up(&self, to: &Path) -> io::Result<()> {
         let end = self.end();
         let numbers = value_format::list(&*self.disk, &self.folder, VALUES)?;
         for number in numbers.into_iter().filter(|number| *number < end.file) {
-            before_file(number);
             backups::link_or_copy(&path_in(&self.folder, number, VALUES), &path_in(to, number, VALUES))?;
         }
         if end.at == 0 {

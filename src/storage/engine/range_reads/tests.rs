@@ -147,14 +147,14 @@ async fn an_expired_verification_is_neither_used_nor_sent() {
 }
 
 #[tokio::test]
-async fn a_backup_ends_the_verifications_of_the_files_that_it_may_reload() {
-    let Some(fixture) = Fixture::new().await else { return };
-    fixture.check(0..END, |_| b'a');
-    fixture.damage(5000);
-    assert!(!fixture.read(0..END, VALID_MAX).is_empty());
-    let backup = tempfile::tempdir().unwrap();
-    fixture.engine.back_up(&backup.path().join("copy")).unwrap();
-    assert!(fixture.read(0..END, VALID_MAX).is_empty());
+async fn a_copy_has_the_bytes_of_the_file_and_loads_no_page() {
+    let Some(fixture) = Fixture::new().await.filter(Fixture::evict) else { return };
+    let place = fixture.place(SHORT_RUN.start);
+    let files = &fixture.engine.0.store.files;
+    let copy = tempfile::NamedTempFile::new().unwrap();
+    crate::backups::copy_with_time(&files.path(place.file), copy.path()).unwrap();
+    assert!(!files.get(place.file).unwrap().unwrap().has_middle_of(place));
+    assert!(std::fs::read(copy.path()).unwrap() == std::fs::read(files.path(place.file)).unwrap());
 }
 
 #[tokio::test]

@@ -222,7 +222,7 @@ fn a_deleted_file_is_emptied_or_reused_unless_a_backup_or_a_reader_has_it() {
         log.append(&[], &[]);
         let (watched, is_used) = (File::open(path(&folder)).unwrap(), has_backup || has_reader);
         if has_backup {
-            log.back_up(backup.path(), &|_| ()).unwrap();
+            log.back_up(backup.path()).unwrap();
         }
         let files = DataFiles::new(Arc::new(KernelDisk), root.path(), true, IoScheduler::new(&Env::real(), false), 0);
         let _reader = files.get(1).unwrap().filter(|_| has_reader);
