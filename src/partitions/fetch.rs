@@ -403,7 +403,7 @@ impl Fetch {
             } else {
                 class.run(|| {
                     let as_ranges = self.read_ranges(round, partition, &ask).map(Ok);
-                    as_ranges.or_else(|| read(selection, partition, &round.within_memory(ask)))
+                    as_ranges.or_else(|| round.read_within_memory(ask, |ask| read(selection, partition, ask)))
                 })
             };
             let Some(read) = read else { return false };
@@ -486,11 +486,21 @@ impl FetchRound {
         bytes
     }
 
-    /// Limits what a streamed fetch copies from the disk.
-    fn within_memory(&self, ask: ReadRequest) -> ReadRequest {
+    /// Limits what a streamed fetch copies from the disk. The limit doubles until the first batch fits.
+    fn read_within_memory(
+        &self,
+        ask: ReadRequest,
+        read: impl Fn(&ReadRequest) -> Option<Result<Read, ErrorCode>>,
+    ) -> Option<Result<Read, ErrorCode>> {
         let limited = self.memory.as_ref().filter(|_| self.deadline.is_some() && ask.bytes_max > BUFFERED_BYTES_MIN);
-        let limit = limited.map_or(usize::MAX, |memory| (memory.available_bytes() / 4).max(BUFFERED_BYTES_MIN));
-        ReadRequest { bytes_max: ask.bytes_max.min(limit), ..ask }
+        let mut limit = limited.map_or(usize::MAX, |memory| (memory.available_bytes() / 4).max(BUFFERED_BYTES_MIN));
+        let has_left_all = |read: &Read| read.batches.is_empty() && ask.from < read.offsets.bound(ask.isolation);
+        loop {
+            match read(&ReadRequest { bytes_max: ask.bytes_max.min(limit), ..ask })? {
+                Ok(read) if limit < ask.bytes_max && has_left_all(&read) => limit *= 2,
+                outcome => return Some(outcome),
+            }
+        }
     }
 
     /// Takes the batches out of the round's next read if a streamed fetch has no memory for them.

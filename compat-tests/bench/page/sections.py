@@ -98,8 +98,8 @@ SECTIONS = [
         Each round writes 2 GB in 16 KB batches, and reads them when the broker is idle again. The single records are
         250 MB, and the TLS topic has 1 GB. A minimal client asks for 1 MiB of each partition, without a fetch session.
         The brokers take turns, and three rounds follow a warm-up round. For the cold rows, the files of both are
-        evicted from the page cache. Beside the producers, the CPU time includes theirs. The next row subtracts what they
-        needed alone in the two seconds before.
+        evicted from the page cache. Beside the producers, the CPU time includes theirs. The next row subtracts what
+        they needed alone in the two seconds before.
 
         Ottla verifies what it reads from the device, and Kafka does not. On loopback, Ottla selects the congestion
         control `reno`, and Kafka keeps the host's. That favours Ottla on a host that uses BBR.""", [
