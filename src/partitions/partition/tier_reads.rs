@@ -36,7 +36,7 @@ impl Partition {
         Ok((read, erasures))
     }
 
-    /// Reads batches again that the quota has counted. Waits for as long as the bucket is away.
+    /// Reads batches again that the quota has counted. Waits while the bucket is unavailable.
     pub(crate) async fn reread_tier(self: &Arc<Self>, ask: ReadRequest) -> Result<Read, ErrorCode> {
         loop {
             self.wait_for_tier(ask.from, Duration::ZERO).await;
