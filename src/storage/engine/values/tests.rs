@@ -1,6 +1,6 @@
 //! The value log over restarts, torn ends, full disks and changed bytes.
 
-use std::fs::{self, File, OpenOptions};
+use std::fs::{self, File};
 
 use super::*;
 use crate::engine::disk::KernelDisk;
