@@ -1,13 +1,14 @@
 //! A data file that readers share, and read through the page cache.
 //!
-//! Invariant: when a reader finds a page missing, the verifications from there to the end of the file are forgotten.
-//! The kernel may read ahead, and pages that come from the device must not pass for verified ones.
+//! Invariant: pages that come from the device must not pass for verified ones. Before a missing page is loaded, the
+//! verifications of its blocks are forgotten; if the kernel may read ahead, so are all up to the end of the file.
 
 use std::io;
 use std::ops::Range;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 
+use super::blocks::BLOCK_BYTES_MAX;
 use super::disk::DiskFile;
 use super::io_budget::IoClass;
 use super::options::VALUE_FILE_BYTES_MAX;
@@ -25,7 +26,7 @@ pub(super) struct CachedFile {
     pages: Option<CachedPages>,
     /// The same file for [`super::direct_reads`], once they have needed it.
     pub direct: OnceLock<Arc<dyn DiskFile>>,
-    /// How often verifications were forgotten.
+    /// How often verifications may have been forgotten.
     pub misses: AtomicU64,
     /// It was deleted, and no response may keep its bytes.
     pub is_revoked: Arc<AtomicBool>,
@@ -51,11 +52,13 @@ impl CachedFile {
         self.pages.is_some()
     }
 
-    pub(super) fn is_cached(&self, range: Range<u64>) -> bool {
+    fn is_cached(&self, range: Range<u64>) -> bool {
         let Some(pages) = &self.pages else { return false };
         let is_cached = pages.contain(range.clone());
         if !is_cached {
-            self.distrust_from(range.start);
+            // A missing page may also belong to a neighbouring block.
+            let near = range.start.saturating_sub(BLOCK_BYTES_MAX)..range.end + BLOCK_BYTES_MAX;
+            self.distrust(near, &|block| !pages.contain(block));
         }
         is_cached
     }
@@ -68,8 +71,12 @@ impl CachedFile {
 
     /// Has the blocks from `at` on verified again before they are sent.
     pub(super) fn distrust_from(&self, at: u64) {
+        self.distrust(at..u64::MAX, &|_| true);
+    }
+
+    fn distrust(&self, range: Range<u64>, is_suspect: &dyn Fn(Range<u64>) -> bool) {
         self.misses.fetch_add(1, Ordering::Relaxed);
-        self.watched.watch.verifications.lock().forget_from(self.watched.number, at);
+        self.watched.watch.verifications.lock().forget(self.watched.number, range, is_suspect);
     }
 
     /// Prepares the read of `range`, and waits for the I/O scheduler unless it is cached. If it `is_sequential`, the
@@ -81,7 +88,9 @@ impl CachedFile {
             let part = at..range.end.min(at + PREFETCH_BYTES as u64);
             if !self.is_cached(part.clone()) {
                 watch.scheduler.wait_for_turn(IoClass::of_thread(), (part.end - at) as usize);
-                if !is_sequential {
+                if is_sequential {
+                    self.distrust_from(at);
+                } else {
                     let _pending = watch.pending.begin();
                     system::prefetch(file, part);
                 }

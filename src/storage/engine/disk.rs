@@ -56,7 +56,7 @@ pub(super) trait DiskFile: Send + Sync {
     }
 
     /// Frees the blocks of a file whose removal is on stable storage, without stalling the disk.
-    fn free(&self, _env: &Env) -> io::Result<()> {
+    fn free(&self, _env: &Env, _has_producers: &dyn Fn() -> bool) -> io::Result<()> {
         Ok(())
     }
 
@@ -147,8 +147,8 @@ impl DiskFile for File {
         system::forget_cached(self)
     }
 
-    fn free(&self, env: &Env) -> io::Result<()> {
-        volume::free_in_steps(env, self)
+    fn free(&self, env: &Env, has_producers: &dyn Fn() -> bool) -> io::Result<()> {
+        volume::free_in_steps(env, self, has_producers)
     }
 }
 

@@ -255,7 +255,7 @@ impl DataFiles {
         self.disk.remove(path)?;
         // The file's row is deleted next, and nothing would look for a file that a power cut brought back.
         self.disk.sync_folder(folder)?;
-        if !is_read && let Err(error) = file.free(&self.env) {
+        if !is_read && let Err(error) = file.free(&self.env, &|| self.scheduler().has_producers()) {
             tracing::debug!(
                 %error, file = %path.display(),
                 "cannot shrink a deleted file in steps, so its disk space will be freed in one operation"

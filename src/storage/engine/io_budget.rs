@@ -45,7 +45,7 @@ const SLICE_BYTES: usize = 256 << 10;
 const FULL_COMMIT_BYTES: u64 = 256 << 10;
 
 /// The priority of a read or a write, highest first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub enum IoClass {
     /// In-sync replication, repairs and lookups. Like commits, they never wait.
     Immediate,
@@ -185,7 +185,7 @@ impl IoBudget {
         self.load
     }
 
-    fn has_producers(&self, now: Instant) -> bool {
+    pub(super) fn has_producers(&self, now: Instant) -> bool {
         self.last_commit.is_some_and(|last| now < last + ACTIVE_FOR)
     }
 

@@ -22,6 +22,7 @@ use super::direct_reads;
 use super::plan::{self, BatchSource, PlanLimits, ReadPlan};
 use super::reads;
 use super::store::Store;
+use super::value_format::ValuePlace;
 use super::verifications::{BlockVerification, VALID_MAX, verbatim_summary};
 use super::watched_file::ReadWatch;
 use crate::keys::LogNumber;
@@ -32,7 +33,7 @@ use ottla_records::{BatchHeader, BatchSummary, checksum, gaps, layout};
 
 /// Ranges that are smaller on average cost more to send from their files than to copy.
 const RANGE_BYTES_MIN: u64 = 32 << 10;
-/// A range that has waited longer is read again if any reader of its file has reached the device meanwhile.
+/// A range that has waited longer is read again if its verification may have been forgotten meanwhile.
 const FRESH_FOR: Duration = Duration::from_secs(1);
 
 thread_local! {
@@ -63,6 +64,7 @@ pub(crate) struct RangeRead {
 /// The weak reference keeps the file open, also after its deletion, until [`super::files`] revokes it.
 struct FileRange {
     file: Weak<CachedFile>,
+    block: ValuePlace,
     at: u64,
     valid_until: Instant,
     /// When the read found it, and the misses of its file until then.
@@ -102,6 +104,7 @@ impl RangeRead {
             let Some((at, BlockVerification { summary, at: verified })) = found else { break };
             let range = FileRange {
                 file: Arc::downgrade(file),
+                block: block.place,
                 at,
                 valid_until: verified + self.valid_for.min(VALID_MAX),
                 found: (store.files.env().now(), file.misses.load(Ordering::Relaxed)),
@@ -244,7 +247,7 @@ impl VerifiedRange for FileRange {
     fn transfer(&self, part: Range<usize>, transfer: &mut FileTransfer<'_>) -> Option<io::Result<usize>> {
         let (now, file) = (self.watch.pending.env().now(), self.file.upgrade()?);
         let may_be_reloaded = now >= self.found.0 + FRESH_FOR && file.misses.load(Ordering::Relaxed) != self.found.1;
-        if now >= self.valid_until || may_be_reloaded {
+        if now >= self.valid_until || (may_be_reloaded && self.watch.verifications.lock().find(self.block).is_none()) {
             return None;
         }
         file.transfer(self.at + part.start as u64..self.at + part.end as u64, transfer)

@@ -21,9 +21,11 @@ pub(super) const SEQUENTIAL_BYTES_MIN: u64 = 1 << 20;
 
 /// Prepares the read of the first `count` of `places`. The others are likely to be read next.
 pub(super) fn prefetch(files: &DataFiles, places: &[ValuePlace], mut count: usize) -> io::Result<()> {
+    let is_foreground = matches!(IoClass::of_thread(), IoClass::Immediate | IoClass::Consumer);
+    let mut is_sequential = false;
     for (run, range) in runs(places, GAP_MAX, u64::MAX) {
-        let is_sequential =
-            range.end - range.start >= SEQUENTIAL_BYTES_MIN && IoClass::of_thread() <= IoClass::Consumer;
+        // The run after a long one is probably long too, although only its start is listed.
+        is_sequential |= is_foreground && range.end - range.start >= SEQUENTIAL_BYTES_MIN;
         let wanted = if is_sequential { &run[..count.min(run.len())] } else { run };
         count = count.saturating_sub(run.len());
         if let Some(last) = wanted.last() {

@@ -77,6 +77,10 @@ impl IoScheduler {
         self.state.lock().0.load(self.env.now())
     }
 
+    pub(super) fn has_producers(&self) -> bool {
+        self.state.lock().0.has_producers(self.env.now())
+    }
+
     /// See [`IoBudget::last_burst`].
     pub(super) fn last_burst(&self) -> Option<Instant> {
         self.state.lock().0.last_burst

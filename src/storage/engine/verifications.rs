@@ -3,11 +3,11 @@
 //! Invariant: a place names the same bytes for ever, because no file number is used twice.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use tokio::time::Instant;
 
-use super::blocks::BLOCK_BYTES_MAX;
 use super::value_format::{FileNumber, ValuePlace};
 use crate::envelope;
 use ottla_records::{BatchHeader, BatchSummary, gaps};
@@ -46,12 +46,16 @@ impl BlockVerifications {
         found.copied().filter(|found| found.summary.bytes == place.length)
     }
 
-    /// Forgets the blocks of `file` that end after `at`, or may do so.
-    pub(super) fn forget_from(&mut self, file: FileNumber, at: u64) {
-        let places = (file, at.saturating_sub(BLOCK_BYTES_MAX))..=(file, u64::MAX);
+    /// Forgets each block of `file` that overlaps `range`, if its own range `is_suspect`.
+    pub(super) fn forget(&mut self, file: FileNumber, range: Range<u64>, is_suspect: &dyn Fn(Range<u64>) -> bool) {
+        let is_forgotten = |(_, start): &(_, u64), it: &mut BlockVerification| {
+            let end = start + u64::from(it.summary.bytes);
+            end > range.start && is_suspect(*start..end)
+        };
         for generation in &mut self.generations {
-            let is_after = |(_, start): &(_, u64), it: &mut BlockVerification| start + u64::from(it.summary.bytes) > at;
-            generation.extract_if(places.clone(), is_after).for_each(drop);
+            let before = generation.range((file, 0)..(file, range.start)).next_back();
+            let first = before.map_or((file, range.start), |(key, _)| *key);
+            generation.extract_if(first..(file, range.end), is_forgotten).for_each(drop);
         }
     }
 

@@ -17,7 +17,7 @@ pub(super) const BLOCK: usize = 4096;
 const FLUSH_BYTES: u64 = 32 << 20;
 /// Bytes of a deleted file that are freed at a time.
 const FREED_BYTES: u64 = 2 << 20;
-/// Each such step is followed by a pause of this many times its duration, as far as the time permits.
+/// Beside producers, each step is followed by a pause of this many times its duration, as far as the time permits.
 const LEFT_TO_OTHERS: u32 = 2;
 /// After this time the rest of a file is freed at once: deletions have to keep up with producers.
 const FREEING_MAX: Duration = Duration::from_millis(400);
@@ -40,7 +40,7 @@ pub(super) fn check_quota(folder: &Path) -> io::Result<()> {
 ///
 /// A socket may still hold pages of the file, and truncation inside a folio would zero them. With pages of 4 KiB, no
 /// folio crosses a multiple of [`FREED_BYTES`].
-pub(super) fn free_in_steps(env: &Env, file: &File) -> io::Result<()> {
+pub(super) fn free_in_steps(env: &Env, file: &File, has_producers: &dyn Fn() -> bool) -> io::Result<()> {
     let metadata = file.metadata()?;
     if metadata.nlink() > 0 || metadata.len() <= FREED_BYTES || rustix::param::page_size() > BLOCK {
         return Ok(());
@@ -51,7 +51,9 @@ pub(super) fn free_in_steps(env: &Env, file: &File) -> io::Result<()> {
         file.set_len(steps_left * FREED_BYTES)?;
         let (taken, Some(left)) = (env.now() - begun, deadline.checked_duration_since(env.now())) else { break };
         let spare = left.div_f64(steps_left as f64).saturating_sub(taken);
-        env.sleep_blocking(spare.min(taken * LEFT_TO_OTHERS));
+        if has_producers() {
+            env.sleep_blocking(spare.min(taken * LEFT_TO_OTHERS));
+        }
     }
     Ok(())
 }

@@ -5,7 +5,6 @@ use std::os::unix::fs::FileExt;
 use bytes::Bytes;
 
 use super::*;
-use crate::engine::value_format::ValuePlace;
 use crate::engine::{Engine, EngineOptions, UpkeepRules, Write};
 use crate::keys::{self, Family};
 use ottla_base::env::Env;
@@ -144,6 +143,62 @@ async fn an_expired_verification_is_neither_used_nor_sent() {
     assert_eq!(bytes_of(&fixture.read(0..END, brief)[0]), None);
     fixture.damage(5000);
     assert!(fixture.read(0..END, brief).is_empty());
+}
+
+#[cfg(target_os = "linux")]
+#[tokio::test]
+async fn a_missing_page_revokes_only_the_verifications_of_its_blocks() {
+    use crate::engine::{direct::block_start, volume::BLOCK};
+    use rustix::fs::{Advice, fadvise};
+    use std::num::NonZeroU64;
+
+    let Some(fixture) = Fixture::new().await.filter(Fixture::evict) else { return };
+    let files = &fixture.engine.0.store.files;
+    let mut places: Vec<_> = (0..END / 2).map(|offset| fixture.place(offset)).collect();
+    places.dedup();
+    let file = std::fs::File::open(files.path(places[0].file)).unwrap();
+    // Without read-ahead, each page is cached on its own, and can be evicted on its own.
+    fadvise(&file, 0, None, Advice::Random).unwrap();
+    let load = || (0..places[8].at).step_by(BLOCK).for_each(|at| file.read_exact_at(&mut [0], at).unwrap());
+    let revoked_by = |at: u64| {
+        load();
+        let offsets = 0..END;
+        let read = RangeRead { log: LOG, offsets, bytes_max: places[6].at, at_least_one: true, valid_for: VALID_MAX };
+        let ranges = fixture.engine.verified_ranges(&read).unwrap();
+        assert!(ranges.len() >= 5 && ranges.iter().all(|range| bytes_of(range).is_some()));
+        fadvise(&file, block_start(at), NonZeroU64::new(BLOCK as u64), Advice::DontNeed).unwrap();
+        assert_eq!(bytes_of(&ranges[1]), None);
+        let is_revoked = |index: &usize| files.watch().verifications.lock().find(places[*index]).is_none();
+        (0..5).filter(is_revoked).collect::<Vec<_>>()
+    };
+    assert_eq!(revoked_by(places[1].at + 10_000), [1]);
+    assert_ne!(places[1].at % BLOCK as u64, 0);
+    assert_eq!(revoked_by(places[1].at), [0, 1], "they share a page");
+    assert_eq!(revoked_by(places[2].at), [1, 2]);
+}
+
+#[tokio::test]
+async fn a_waiting_range_is_sent_only_while_its_block_counts_as_verified() {
+    let Some(fixture) = Fixture::new().await else { return };
+    let files = &fixture.engine.0.store.files;
+    let block = fixture.place(0);
+    let file = files.get_for_sending(block.file).unwrap();
+    fixture.check(0..END, |_| b'a');
+    let now = files.env().now();
+    let waiting = FileRange {
+        file: Arc::downgrade(&file),
+        block,
+        at: block.at,
+        valid_until: now + VALID_MAX,
+        found: (now - FRESH_FOR, file.misses.load(Ordering::Relaxed)),
+        is_revoked: Arc::default(),
+        watch: files.watch().clone(),
+    };
+    let is_sent = || waiting.transfer(0..1, &mut |_, _| Ok(1)).is_some();
+    file.distrust_from(block.end());
+    assert!(is_sent());
+    file.distrust_from(block.end() - 1);
+    assert!(!is_sent());
 }
 
 #[tokio::test]
