@@ -83,8 +83,9 @@ def restart_and_read(subject, kind, options, results):
 def forget(folder):
     """Drops the files of a broker from the page cache."""
     os.sync()
-    for path in Path(folder).rglob("*"):
-        if path.is_file():
+    # Unlike `rglob`, this skips a folder that the broker deletes meanwhile.
+    for parent, _, names in os.walk(folder):
+        for path in filter(Path.is_file, map(Path(parent).joinpath, names)):
             with suppress(FileNotFoundError), open(path, "rb") as file:
                 os.posix_fadvise(file.fileno(), 0, 0, os.POSIX_FADV_DONTNEED)
 
