@@ -1497,8 +1497,8 @@ settings! {
             "The maximum number of authorization denials logged per second. The next log line reports how many denials \
              were omitted.";
         "ottla.direct.io" ottla_direct_io: bool = "true", Any, ReadOnly, Yes,
-            "Whether new batches are written, and scattered old ones are read, with direct I/O, bypassing the page \
-             cache. Disabling direct I/O increases CPU usage.";
+            "Whether new batches are written, and uncached old ones are first read, with direct I/O, bypassing the \
+             page cache. Disabling direct I/O increases CPU usage.";
         "ottla.disk.reserve.bytes" ottla_disk_reserve_bytes: i64 = "-1", AtLeast(-1), ReadOnly, Yes,
             "The free space to reserve on each data directory's volume. When free space drops below this value, \
              produce requests are rejected with a retriable error. 0 disables the reserve. -1 means 1 GiB or 5% of the \

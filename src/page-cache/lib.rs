@@ -29,6 +29,12 @@ impl CachedPages {
         self.examine(range) == Some(true)
     }
 
+    /// `range`, extended to the boundaries of its pages.
+    pub fn whole_pages(range: Range<u64>) -> Range<u64> {
+        let page = page_size() as u64;
+        range.start / page * page..range.end.next_multiple_of(page)
+    }
+
     fn examine(&self, range: Range<u64>) -> Option<bool> {
         let end = usize::try_from(range.end).ok().filter(|end| *end <= self.0.len())?;
         let start = usize::try_from(range.start).ok()? / page_size() * page_size();

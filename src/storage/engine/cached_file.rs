@@ -1,14 +1,14 @@
 //! A data file that readers share, and read through the page cache.
 //!
-//! Invariant: pages that come from the device must not pass for verified ones. Before a missing page is loaded, the
-//! verifications of its blocks are forgotten; if the kernel may read ahead, so are all up to the end of the file.
+//! Invariant: when a reader finds a page missing, the verifications of the range that it looked up are forgotten. If
+//! it leaves the loading to the kernel's read-ahead, so are all up to the end of the file. Pages that are reloaded
+//! without such a lookup, by sealing or by read-ahead from a cached page, pass for verified until that expires.
 
 use std::io;
 use std::ops::Range;
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::sync::{Arc, OnceLock};
 
-use super::blocks::BLOCK_BYTES_MAX;
 use super::disk::DiskFile;
 use super::io_budget::IoClass;
 use super::options::VALUE_FILE_BYTES_MAX;
@@ -24,8 +24,6 @@ pub(super) struct CachedFile {
     watched: WatchedFile,
     /// `None` if it is not known what is cached.
     pages: Option<CachedPages>,
-    /// The same file for [`super::direct_reads`], once they have needed it.
-    pub direct: OnceLock<Arc<dyn DiskFile>>,
     /// How often verifications may have been forgotten.
     pub misses: AtomicU64,
     /// It was deleted, and no response may keep its bytes.
@@ -38,13 +36,7 @@ impl CachedFile {
         let bytes_max = watched.length()? + VALUE_FILE_BYTES_MAX;
         let file = watched.file.kernel_file().inspect(|file| system::advise_sequential(file));
         let pages = file.and_then(|file| system::cached_pages(file, bytes_max));
-        Ok(CachedFile {
-            watched,
-            pages,
-            direct: OnceLock::new(),
-            misses: AtomicU64::new(0),
-            is_revoked: Arc::default(),
-        })
+        Ok(CachedFile { watched, pages, misses: AtomicU64::new(0), is_revoked: Arc::default() })
     }
 
     /// True if ranges of it can be sent without reading them again.
@@ -56,9 +48,8 @@ impl CachedFile {
         let Some(pages) = &self.pages else { return false };
         let is_cached = pages.contain(range.clone());
         if !is_cached {
-            // A missing page may also belong to a neighbouring block.
-            let near = range.start.saturating_sub(BLOCK_BYTES_MAX)..range.end + BLOCK_BYTES_MAX;
-            self.distrust(near, &|block| !pages.contain(block));
+            // The first and the last page may also belong to neighbouring blocks.
+            self.distrust(CachedPages::whole_pages(range));
         }
         is_cached
     }
@@ -69,14 +60,10 @@ impl CachedFile {
         self.is_cached(middle..middle + 1)
     }
 
-    /// Has the blocks from `at` on verified again before they are sent.
-    pub(super) fn distrust_from(&self, at: u64) {
-        self.distrust(at..u64::MAX, &|_| true);
-    }
-
-    fn distrust(&self, range: Range<u64>, is_suspect: &dyn Fn(Range<u64>) -> bool) {
+    /// Has the blocks in `range` verified again before they are sent.
+    pub(super) fn distrust(&self, range: Range<u64>) {
         self.misses.fetch_add(1, Ordering::Relaxed);
-        self.watched.watch.verifications.lock().forget(self.watched.number, range, is_suspect);
+        self.watched.watch.verifications.lock().forget(self.watched.number, range);
     }
 
     /// Prepares the read of `range`, and waits for the I/O scheduler unless it is cached. If it `is_sequential`, the
@@ -89,7 +76,7 @@ impl CachedFile {
             if !self.is_cached(part.clone()) {
                 watch.scheduler.wait_for_turn(IoClass::of_thread(), (part.end - at) as usize);
                 if is_sequential {
-                    self.distrust_from(at);
+                    self.distrust(at..u64::MAX);
                 } else {
                     let _pending = watch.pending.begin();
                     system::prefetch(file, part);

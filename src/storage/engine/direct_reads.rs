@@ -1,59 +1,112 @@
-//! A single consumer reads scattered blocks past the page cache.
+//! Consumers read uncached blocks past the page cache the first time, and one fetch ahead.
 //!
-//! The kernel caches a short run in pages of 4 KiB. Adding, verifying and sending those takes three times the CPU time
-//! of a direct read into one huge page.
+//! Adding pages to the cache, copying them to verify them, and sending them takes much more CPU time than a direct read
+//! into one huge page. Blocks that are read a second time go through the page cache, and stay there.
 //!
 //! Invariant: nothing waits for a buffer. While none is free, reads go through the page cache.
 
-use std::ops::Range;
-use std::sync::Arc;
+use std::collections::BTreeSet;
+use std::sync::{Arc, LazyLock};
+use std::time::Duration;
 
 use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::Instant;
 
-use super::blocks::SealedBlock;
-use super::cached_file::CachedFile;
-use super::direct::{LARGE_PAGE, block_start};
+use super::direct::{LARGE_PAGE, Pool, block_start};
 use super::files::DataFiles;
-use super::reads::{GAP_MAX, SEQUENTIAL_BYTES_MIN, runs};
+use super::io_budget::IoClass;
+use super::reads::{GAP_MAX, runs};
+use super::value_format::{FileNumber, ValuePlace};
 use super::volume::BLOCK;
+use ottla_base::env::{Env, delayable_blocking};
+use ottla_base::memory::sorting_bytes;
 
-/// The buffers of a data directory. The next fetch of a consumer may begin before its last response is dropped.
-const BUFFERS: usize = 2;
+/// The blocks that are remembered as read once: 4 GB of batches.
+const REMEMBERED_MAX: usize = 16 << 10;
 /// The runs are read one after the other. More of them are faster through the page cache, which reads in parallel.
 const RUNS_MAX: usize = 8;
+/// How long blocks that were read ahead keep their buffer.
+const AHEAD_KEPT_FOR: Duration = Duration::from_secs(5);
 
-/// The unverified bytes of the first of `blocks`, if they are a few short runs that are not cached. `opened` has the
-/// file of each one that is wanted, which keeps it from being overwritten. Blocking.
-pub(super) fn read(files: &DataFiles, blocks: &[SealedBlock], opened: &[Arc<CachedFile>]) -> Option<Vec<Bytes>> {
-    let places: Vec<_> = blocks.iter().map(|block| block.place).collect();
-    let (_, first_run) = runs(&places, GAP_MAX, u64::MAX).next()?;
-    let wanted: Vec<_> = runs(&places[..opened.len()], GAP_MAX, u64::MAX).collect();
-    let is_scattered = first_run.end - first_run.start < SEQUENTIAL_BYTES_MIN && wanted.len() <= RUNS_MAX;
-    let fits = wanted.iter().map(|(_, range)| aligned_length(range)).sum::<usize>() <= LARGE_PAGE;
-    let is_cached = || places.iter().zip(opened).any(|(place, file)| file.has_middle_of(*place));
-    if !files.is_direct() || !is_scattered || !fits || is_cached() {
-        return None;
-    }
-    let pool = &files.watch().buffers;
-    let mut buffer = pool.try_take(BUFFERS)?;
-    let mut slices = Vec::with_capacity(opened.len());
-    let mut filled = 0;
-    for (run, range) in wanted {
-        let start = block_start(range.start);
-        let part = &mut buffer.as_mut_slice()[filled..filled + aligned_length(&range)];
-        let direct = &opened[slices.len()].direct;
-        if direct.get().is_none() {
-            let _ = direct.set(files.open_directly(run[0].file).ok()?);
-        }
-        let count = direct.get()?.read(part, start).ok()?;
-        (start + count as u64 >= range.end).then_some(())?;
-        slices.extend(run.iter().map(|it| filled + (it.at - start) as usize..filled + (it.end() - start) as usize));
-        filled += part.len();
-    }
-    let bytes = Bytes::from_owner(buffer);
-    Some(slices.into_iter().map(|slice| bytes.slice(slice)).collect())
+/// A read that is done by the first thread that needs its result.
+type LazyRead = Arc<LazyLock<Option<Vec<Bytes>>, Box<dyn FnOnce() -> Option<Vec<Bytes>> + Send>>>;
+
+/// The state of one data directory.
+pub(super) struct DirectReads {
+    buffers: Arc<Pool>,
+    buffers_max: usize,
+    read_once: Mutex<BTreeSet<(FileNumber, u64)>>,
+    ahead: Mutex<Vec<(Vec<ValuePlace>, LazyRead, Instant)>>,
 }
 
-fn aligned_length(range: &Range<u64>) -> usize {
-    ((range.end - block_start(range.start)) as usize).next_multiple_of(BLOCK)
+impl DirectReads {
+    pub(super) fn new(env: &Env) -> DirectReads {
+        let buffers_max = 3 + sorting_bytes(&env.memory().shares()) / 3 / LARGE_PAGE;
+        DirectReads {
+            buffers: Pool::new(LARGE_PAGE),
+            buffers_max,
+            read_once: Mutex::default(),
+            ahead: Mutex::default(),
+        }
+    }
+
+    /// The unverified bytes of the `wanted` blocks, unless they are for the page cache. Starts on the `next`. Blocking.
+    pub(super) fn read(&self, files: &DataFiles, wanted: &[ValuePlace], next: &[ValuePlace]) -> Option<Vec<Bytes>> {
+        let started = self.ahead.lock().extract_if(.., |(places, ..)| places[0] == wanted[0]).next();
+        let started = started.filter(|(places, ..)| places.starts_with(wanted)).map(|(_, read, _)| read);
+        // Consecutive fetches of one consumer may share a block.
+        let repeated: usize =
+            wanted.iter().map(|it| usize::from(self.read_once.lock().remove(&(it.file, it.at)))).sum();
+        let read = started.or_else(|| (2 * repeated <= wanted.len()).then(|| self.prepare(files, wanted))?)?;
+        if !files.env().has_ended()
+            && let Some(read) = self.prepare(files, next)
+        {
+            self.ahead.lock().push((next.to_vec(), read.clone(), files.env().now()));
+            let env = files.env().clone();
+            files.env().spawn(async move { delayable_blocking(&env, move || read.is_some()).await });
+        }
+        let bytes = read.as_deref()?[..wanted.len()].to_vec();
+        let mut read_once = self.read_once.lock();
+        if read_once.len() >= REMEMBERED_MAX {
+            read_once.clear();
+        }
+        read_once.extend(wanted.iter().map(|place| (place.file, place.at)));
+        Some(bytes)
+    }
+
+    /// Frees the buffers that are unused, or were filled for a consumer that has not returned.
+    pub(super) fn free_unused(&self, now: Instant) {
+        self.ahead.lock().retain(|(.., started)| now < *started + AHEAD_KEPT_FOR);
+        self.buffers.clear();
+    }
+
+    /// `None` unless `places` are a few runs that are not cached, and a buffer is free.
+    fn prepare(&self, files: &DataFiles, places: &[ValuePlace]) -> Option<LazyRead> {
+        let mut parts = Vec::new();
+        let mut filled = 0;
+        for (run, range) in runs(places, GAP_MAX, u64::MAX) {
+            let file = files.get(run[0].file).ok()??;
+            if !files.is_direct() || parts.len() == RUNS_MAX || run.iter().any(|place| file.has_middle_of(*place)) {
+                return None;
+            }
+            let start = block_start(range.start);
+            let offset = |at| filled + (at - start) as usize;
+            let slices: Vec<_> = run.iter().map(|place| offset(place.at)..offset(place.end())).collect();
+            let used = filled..offset(range.end);
+            filled = used.end.next_multiple_of(BLOCK);
+            // While the read has the file, it is neither truncated nor overwritten.
+            parts.push((file, files.open_directly(run[0].file).ok()?, start, used, slices));
+        }
+        let mut buffer = (1..=LARGE_PAGE).contains(&filled).then(|| self.buffers.try_take(self.buffers_max))??;
+        let class = IoClass::of_thread();
+        Some(Arc::new(LazyLock::new(Box::new(move || {
+            for (_, file, start, used, _) in &parts {
+                let part = &mut buffer.as_mut_slice()[used.start..used.end.next_multiple_of(BLOCK)];
+                class.run(|| file.read(part, *start)).ok().filter(|count| *count >= used.len())?;
+            }
+            let bytes = Bytes::from_owner(buffer);
+            Some(parts.into_iter().flat_map(|(.., slices)| slices).map(|slice| bytes.slice(slice)).collect())
+        }))))
+    }
 }

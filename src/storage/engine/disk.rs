@@ -31,14 +31,23 @@ pub(super) trait Disk: Send + Sync {
     fn sync_folder(&self, folder: &Path) -> io::Result<()>;
 }
 
-/// An open file. Written bytes survive a power cut only after [`DiskFile::sync`].
+/// An open file, read-only by default. Written bytes survive a power cut only after [`DiskFile::sync`].
 pub(super) trait DiskFile: Send + Sync {
     /// Fills `buffer` from byte `at`. Returns the bytes read, fewer at the end of the file.
     fn read(&self, buffer: &mut [u8], at: u64) -> io::Result<usize>;
-    fn write(&self, bytes: &[u8], at: u64) -> io::Result<()>;
     fn length(&self) -> io::Result<u64>;
-    fn set_length(&self, length: u64) -> io::Result<()>;
-    fn sync(&self) -> io::Result<()>;
+
+    fn write(&self, _bytes: &[u8], _at: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn set_length(&self, _length: u64) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
+
+    fn sync(&self) -> io::Result<()> {
+        Err(io::ErrorKind::Unsupported.into())
+    }
 
     /// True if the file has more than one name, as when a backup has a hard link to it.
     fn is_linked(&self) -> io::Result<bool> {

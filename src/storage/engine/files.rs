@@ -15,7 +15,6 @@ use tokio::time::Instant;
 
 use super::cached_file::CachedFile;
 use super::damaged_files::DamagedFiles;
-use super::direct::{LARGE_PAGE, Pool};
 use super::disk::{Disk, DiskFile, OpenMode, unless_missing};
 use super::io_budget::IoClass;
 use super::io_watch::IoWatch;
@@ -72,7 +71,6 @@ impl DataFiles {
             scheduler: Arc::new(scheduler),
             verifications: Mutex::default(),
             senders: Arc::default(),
-            buffers: Pool::new(LARGE_PAGE),
         });
         let open = Mutex::new(OpenFiles { inherited, ..OpenFiles::default() });
         DataFiles { env, disk, folder: folder.to_owned(), direct, open, names: Mutex::default(), watch }

@@ -249,11 +249,11 @@ impl Engine {
     /// Closes the files, and frees the memory, that readers no longer need. Call it every second. Blocking. The
     /// argument has no effect.
     pub fn fit_cache(&self, _allowed: &dyn Fn(usize) -> usize) {
-        let Store { files, is_space_wanted, known_blocks, .. } = &*self.0.store;
+        let Store { files, direct_reads, is_space_wanted, known_blocks, .. } = &*self.0.store;
         let is_short = [&files.scheduler().is_short_of_space, is_space_wanted].map(|it| it.load(Ordering::Relaxed));
         files.close_deleted(is_short.contains(&true) || self.is_full());
         files.close_idle();
-        files.watch().buffers.clear();
+        direct_reads.free_unused(self.0.env.now());
         if files.watch().verifications.lock().expire(self.0.env.now()) {
             known_blocks.lock().clear();
         }

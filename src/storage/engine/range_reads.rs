@@ -18,7 +18,6 @@ use super::batch_reads::AHEAD_BYTES;
 use super::batch_rows::{BatchFrame, BatchRow, id_in};
 use super::blocks::{BLOCK_BYTES_MAX, SealedBlock};
 use super::cached_file::CachedFile;
-use super::direct_reads;
 use super::plan::{self, BatchSource, PlanLimits, ReadPlan};
 use super::reads;
 use super::store::Store;
@@ -80,9 +79,12 @@ impl RangeRead {
             return None;
         }
         let (blocks, count) = self.locate(store)?;
-        let open = |block: &SealedBlock| store.files.get_for_sending(block.place.file);
-        let files: Vec<_> = blocks[..count].iter().map_while(open).collect();
-        if let Some(read) = direct_reads::read(&store.files, &blocks, &files) {
+        let places: Vec<_> = blocks.iter().map(|block| block.place).collect();
+        let files: Vec<_> = places[..count].iter().map_while(|place| store.files.get_for_sending(place.file)).collect();
+        let next = &places[count..count + self.count_fitting(&blocks[count..])];
+        if files.len() == count
+            && let Some(read) = store.direct_reads.read(&store.files, &places[..count], next)
+        {
             let verify = |(block, bytes): (_, Bytes)| {
                 let (start, summary) = self.verify_block(block, &bytes)?;
                 Some((summary, VerifiedBatches::InBuffer(bytes.slice(start..start + summary.bytes as usize))))
@@ -92,9 +94,8 @@ impl RangeRead {
         }
         let find_earlier = || blocks.iter().zip(&files).map(|(block, file)| self.earlier(store, block, file)).collect();
         let mut earlier: Vec<_> = find_earlier();
-        if let Some(first) = earlier.iter().position(Option::is_none) {
-            let places: Vec<_> = blocks[first..].iter().map(|block| block.place).collect();
-            reads::prefetch(&store.files, &places, count - first).ok()?;
+        if earlier.iter().any(Option::is_none) {
+            reads::prefetch(&store.files, &places, count).ok()?;
             // That may have reloaded pages of verified blocks.
             earlier = find_earlier();
         }
@@ -126,16 +127,18 @@ impl RangeRead {
             BatchSource::Batch(..) => None,
         };
         let mut blocks: Vec<_> = planned.located.into_iter().map_while(as_block).collect();
-        let mut bytes = u64::from(blocks.first()?.place.length);
-        let mut count = 1;
-        while let Some(next) = blocks.get(count).filter(|next| bytes + u64::from(next.place.length) <= self.bytes_max) {
-            bytes += u64::from(next.place.length);
-            count += 1;
-        }
+        let count = self.count_fitting(&blocks).max(1);
+        let bytes: u64 = blocks.get(..count)?.iter().map(|block| u64::from(block.place.length)).sum();
         // A response that ends before a small batch must still be worth its round trip.
         let is_short = count == blocks.len() && !is_complete && bytes < (self.bytes_max / 2).min(AHEAD_BYTES);
         blocks.truncate(count + (AHEAD_BYTES / BLOCK_BYTES_MAX) as usize);
         (bytes >= count as u64 * RANGE_BYTES_MIN && !is_short).then_some((blocks, count))
+    }
+
+    fn count_fitting(&self, blocks: &[SealedBlock]) -> usize {
+        let take =
+            |left: &mut u64, block: &SealedBlock| left.checked_sub(block.place.length.into()).map(|it| *left = it);
+        blocks.iter().scan(self.bytes_max, take).count()
     }
 
     fn plan(&self, store: &Store) -> Option<ReadPlan> {
@@ -183,7 +186,7 @@ impl RangeRead {
             self.verify_block(block, bytes)
         });
         if found.is_none() && store.files.watch().verifications.lock().find(block.place).is_some() {
-            file.distrust_from(block.place.at);
+            file.distrust(block.place.at..u64::MAX);
         }
         let (skipped, summary) = found?;
         if summary.bytes == block.place.length {

@@ -17,7 +17,7 @@ use super::volume::BLOCK;
 /// Places separated by at most this many bytes are one request to the device.
 pub(super) const GAP_MAX: u64 = 32 << 10;
 /// A run of this size is left to the kernel's read-ahead, which goes beyond its end.
-pub(super) const SEQUENTIAL_BYTES_MIN: u64 = 1 << 20;
+const SEQUENTIAL_BYTES_MIN: u64 = 1 << 20;
 
 /// Prepares the read of the first `count` of `places`. The others are likely to be read next.
 pub(super) fn prefetch(files: &DataFiles, places: &[ValuePlace], mut count: usize) -> io::Result<()> {

@@ -149,10 +149,6 @@ impl DiskFile for ScheduledFile {
         self.file.length()
     }
 
-    fn set_length(&self, length: u64) -> io::Result<()> {
-        self.file.set_length(length)
-    }
-
     fn sync(&self) -> io::Result<()> {
         self.file.sync()
     }

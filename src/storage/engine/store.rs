@@ -20,6 +20,7 @@ use super::capacity::SortCapacity;
 use super::catalog::Sealing;
 use super::cuts::Cuts;
 use super::direct::Appender;
+use super::direct_reads::DirectReads;
 use super::disk::Disk;
 use super::files::DataFiles;
 use super::full::{Failure, Shortage};
@@ -70,6 +71,7 @@ pub(super) struct Store {
     pub files: DataFiles,
     pub cuts: Mutex<Cuts>,
     pub known_blocks: Mutex<KnownBlocks>,
+    pub direct_reads: DirectReads,
     pub held: HeldValues,
     pub capacity: Mutex<SortCapacity>,
     /// Signalled when a value file is closed.
@@ -151,6 +153,7 @@ impl Store {
             values,
             cuts: Mutex::new(cuts),
             known_blocks: Mutex::default(),
+            direct_reads: DirectReads::new(env),
             held: HeldValues::new(file_bytes, capacity.hold_limits(0.0)),
             capacity: Mutex::new(capacity),
             rolled: Notify::new(),

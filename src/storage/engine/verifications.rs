@@ -46,12 +46,10 @@ impl BlockVerifications {
         found.copied().filter(|found| found.summary.bytes == place.length)
     }
 
-    /// Forgets each block of `file` that overlaps `range`, if its own range `is_suspect`.
-    pub(super) fn forget(&mut self, file: FileNumber, range: Range<u64>, is_suspect: &dyn Fn(Range<u64>) -> bool) {
-        let is_forgotten = |(_, start): &(_, u64), it: &mut BlockVerification| {
-            let end = start + u64::from(it.summary.bytes);
-            end > range.start && is_suspect(*start..end)
-        };
+    /// Forgets each block of `file` that overlaps `range`.
+    pub(super) fn forget(&mut self, file: FileNumber, range: Range<u64>) {
+        let is_forgotten =
+            |(_, start): &(_, u64), it: &mut BlockVerification| start + u64::from(it.summary.bytes) > range.start;
         for generation in &mut self.generations {
             let before = generation.range((file, 0)..(file, range.start)).next_back();
             let first = before.map_or((file, range.start), |(key, _)| *key);

@@ -6,7 +6,6 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 
 use super::damaged_files::DamagedFiles;
-use super::direct::Pool;
 use super::disk::DiskFile;
 use super::full::is_full;
 use super::io_budget::IoClass;
@@ -23,8 +22,6 @@ pub(super) struct ReadWatch {
     pub scheduler: Arc<IoScheduler>,
     pub verifications: Mutex<BlockVerifications>,
     pub senders: Arc<SenderThreads>,
-    /// For [`super::direct_reads`].
-    pub buffers: Arc<Pool>,
 }
 
 pub(super) struct WatchedFile {
@@ -64,17 +61,5 @@ impl DiskFile for WatchedFile {
 
     fn forget_cached(&self) -> io::Result<()> {
         self.file.forget_cached()
-    }
-
-    fn write(&self, _bytes: &[u8], _at: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn set_length(&self, _length: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        Ok(())
     }
 }

@@ -60,16 +60,4 @@ impl DiskFile for WindowedFile {
     fn length(&self) -> io::Result<u64> {
         Ok(self.length)
     }
-
-    fn write(&self, _bytes: &[u8], _at: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn set_length(&self, _length: u64) -> io::Result<()> {
-        Err(io::ErrorKind::Unsupported.into())
-    }
-
-    fn sync(&self) -> io::Result<()> {
-        Ok(())
-    }
 }

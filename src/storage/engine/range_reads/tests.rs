@@ -13,7 +13,7 @@ use ottla_records::{BatchBuilder, Timestamps};
 const LOG: LogNumber = 1;
 const END: Offset = 400;
 const MIB: u64 = 1 << 20;
-/// The last batches: too few for the read-ahead of the kernel.
+/// The last batches, which one read returns.
 const SHORT_RUN: Range<Offset> = END - 45..END;
 
 struct Fixture {
@@ -147,34 +147,36 @@ async fn an_expired_verification_is_neither_used_nor_sent() {
 
 #[cfg(target_os = "linux")]
 #[tokio::test]
-async fn a_missing_page_revokes_only_the_verifications_of_its_blocks() {
+async fn a_missing_page_revokes_the_verifications_that_its_reader_may_reload() {
     use crate::engine::{direct::block_start, volume::BLOCK};
     use rustix::fs::{Advice, fadvise};
     use std::num::NonZeroU64;
 
-    let Some(fixture) = Fixture::new().await.filter(Fixture::evict) else { return };
+    let has_small_pages = ottla_base::system::CachedPages::whole_pages(0..1).end == BLOCK as u64;
+    let Some(fixture) = Fixture::new().await.filter(|it| has_small_pages && it.evict()) else { return };
     let files = &fixture.engine.0.store.files;
     let mut places: Vec<_> = (0..END / 2).map(|offset| fixture.place(offset)).collect();
     places.dedup();
+    assert!(places[1..3].iter().all(|place| place.at % BLOCK as u64 != 0), "neighbours share a page");
     let file = std::fs::File::open(files.path(places[0].file)).unwrap();
     // Without read-ahead, each page is cached on its own, and can be evicted on its own.
     fadvise(&file, 0, None, Advice::Random).unwrap();
-    let load = || (0..places[8].at).step_by(BLOCK).for_each(|at| file.read_exact_at(&mut [0], at).unwrap());
-    let revoked_by = |at: u64| {
-        load();
+    let revoked_by = |reader: &dyn Fn(&[SummarizedRange])| {
+        (0..places[8].at).step_by(BLOCK).for_each(|at| file.read_exact_at(&mut [0], at).unwrap());
         let offsets = 0..END;
         let read = RangeRead { log: LOG, offsets, bytes_max: places[6].at, at_least_one: true, valid_for: VALID_MAX };
         let ranges = fixture.engine.verified_ranges(&read).unwrap();
         assert!(ranges.len() >= 5 && ranges.iter().all(|range| bytes_of(range).is_some()));
-        fadvise(&file, block_start(at), NonZeroU64::new(BLOCK as u64), Advice::DontNeed).unwrap();
-        assert_eq!(bytes_of(&ranges[1]), None);
+        let evicted = block_start(places[1].at + 10_000);
+        fadvise(&file, evicted, NonZeroU64::new(BLOCK as u64), Advice::DontNeed).unwrap();
+        reader(&ranges);
         let is_revoked = |index: &usize| files.watch().verifications.lock().find(places[*index]).is_none();
         (0..5).filter(is_revoked).collect::<Vec<_>>()
     };
-    assert_eq!(revoked_by(places[1].at + 10_000), [1]);
-    assert_ne!(places[1].at % BLOCK as u64, 0);
-    assert_eq!(revoked_by(places[1].at), [0, 1], "they share a page");
-    assert_eq!(revoked_by(places[2].at), [1, 2]);
+    assert_eq!(revoked_by(&|ranges| assert_eq!(bytes_of(&ranges[1]), None)), [0, 1, 2]);
+    let cached = files.get_for_sending(places[1].file).unwrap();
+    assert_eq!(revoked_by(&|_| cached.prefetch(places[1].at..places[1].end(), true)), [0, 1, 2, 3, 4]);
+    assert_eq!(revoked_by(&|_| cached.prefetch(places[1].at..places[1].end(), false)), [0, 1, 2]);
 }
 
 #[tokio::test]
@@ -195,9 +197,9 @@ async fn a_waiting_range_is_sent_only_while_its_block_counts_as_verified() {
         watch: files.watch().clone(),
     };
     let is_sent = || waiting.transfer(0..1, &mut |_, _| Ok(1)).is_some();
-    file.distrust_from(block.end());
+    file.distrust(block.end()..u64::MAX);
     assert!(is_sent());
-    file.distrust_from(block.end() - 1);
+    file.distrust(block.end() - 1..u64::MAX);
     assert!(!is_sent());
 }
 
@@ -213,17 +215,31 @@ async fn a_copy_has_the_bytes_of_the_file_and_loads_no_page() {
 }
 
 #[tokio::test]
-async fn a_short_run_that_is_not_cached_is_read_into_one_of_two_buffers() {
+async fn uncached_blocks_are_read_directly_once_and_then_through_the_page_cache() {
     let Some(fixture) = Fixture::new().await.filter(Fixture::evict) else { return };
-    let is_buffered = |ranges: &[SummarizedRange]| matches!(ranges[0].1, VerifiedBatches::InBuffer(_));
+    let is_buffered = |offsets| matches!(fixture.read(offsets, VALID_MAX)[0].1, VerifiedBatches::InBuffer(_));
+    for offsets in [SHORT_RUN, 0..END] {
+        assert!(fixture.evict());
+        assert_eq!([(); 3].map(|()| is_buffered(offsets.clone())), [true, false, false], "{offsets:?}");
+    }
     for start in SHORT_RUN.take(20) {
+        assert!(fixture.evict());
         assert_eq!(fixture.check(start..END, |_| b'a'), END);
     }
-    let [first, second, third] = [(); 3].map(|()| fixture.read(SHORT_RUN, VALID_MAX));
-    assert_eq!([&first, &second, &third].map(|ranges| is_buffered(ranges)), [true, true, false]);
-    drop(first);
-    assert!(!is_buffered(&fixture.read(SHORT_RUN, VALID_MAX)), "the third read has cached it");
-    assert!(fixture.evict() && is_buffered(&fixture.read(SHORT_RUN, VALID_MAX)));
+}
+
+#[tokio::test]
+async fn direct_reads_end_while_responses_keep_all_buffers() {
+    let Some(fixture) = Fixture::new().await.filter(Fixture::evict) else { return };
+    let is_buffered = |ranges: &[SummarizedRange]| matches!(ranges[0].1, VerifiedBatches::InBuffer(_));
+    let read_twice = || {
+        assert!(fixture.evict());
+        [(); 2].map(|()| fixture.read(SHORT_RUN, VALID_MAX)).into_iter().find(|ranges| is_buffered(ranges))
+    };
+    let mut responses: Vec<_> = std::iter::from_fn(read_twice).take(100).collect();
+    assert!((3..=35).contains(&responses.len()), "{}", responses.len());
+    responses.pop();
+    assert!(read_twice().is_some());
 }
 
 #[tokio::test]
@@ -233,4 +249,23 @@ async fn a_direct_read_finds_damage_in_any_field() {
         fixture.damage_block(fixture.place(SHORT_RUN.start), at);
         assert!(fixture.evict() && fixture.read(SHORT_RUN, VALID_MAX).is_empty(), "byte {at}");
     }
+}
+
+#[tokio::test]
+async fn a_consumer_of_uncached_blocks_gets_those_that_were_read_ahead() {
+    let Some(fixture) = Fixture::new().await.filter(Fixture::evict) else { return };
+    let store = &fixture.engine.0.store;
+    let second = fixture.check(0..END, |_| b'a');
+    // These blocks would go through the page cache, had the first read not started on them.
+    let place = fixture.place(second);
+    let file = std::fs::File::open(store.files.path(place.file)).unwrap();
+    file.read_exact_at(&mut [0], place.at.midpoint(place.end())).unwrap();
+    let ranges = fixture.read(second..END, VALID_MAX);
+    assert!(matches!(ranges[0].1, VerifiedBatches::InBuffer(_)));
+    assert!(bytes_of(&ranges[0]).unwrap().starts_with(&batch(second, b'a')));
+
+    // What was read ahead is no longer part of the log.
+    let third = ranges.last().unwrap().0.next_offset;
+    fixture.replace_from(third, b'b').await;
+    fixture.check(third..END, |_| b'b');
 }
