@@ -1508,9 +1508,9 @@ settings! {
             "The percentage of the machine's unused memory that the broker's caches can borrow.";
         "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
             "Whether the broker preallocates file space by writing up to 1 MiB of zeros past the end of the data, so \
-             that small writes do not have to extend the file. Preallocation lowers median latency but raises 99th \
-             percentile latency. Disable it on copy-on-write file systems such as ZFS and Btrfs. This setting is \
-             unrelated to log.preallocate.";
+             that small writes do not have to extend the file. Preallocation lowers median latency but increases disk \
+             traffic. Disable it on copy-on-write file systems such as ZFS and Btrfs. This setting is unrelated to \
+             log.preallocate.";
         "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
             "The maximum decompressed size of a record batch. With -1, the limit is 100 MiB or 100 times \

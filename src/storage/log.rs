@@ -25,7 +25,8 @@ pub use following::{FollowerBatches, FollowerRefused, PreparedTruncation, Trunca
 pub use home::LogHome;
 pub use moving::{Copied, CopyRead, CopyStep, Extent, next_step};
 pub use reading::{
-    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, VerifiedRead, lacks_key, read_verified,
+    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, VerifiedRead, lacks_key, note_tail_read,
+    read_verified,
 };
 pub(super) use reading::{sound_batch, visit_aborted};
 

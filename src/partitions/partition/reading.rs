@@ -21,7 +21,9 @@ use ottla_base::sabotage;
 use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::aborted::AbortedTransaction;
 use ottla_storage::engine::SummarizedRange;
-use ottla_storage::log::{Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key, read_verified};
+use ottla_storage::log::{
+    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key, note_tail_read, read_verified,
+};
 
 /// Which records a reader may see (KIP-98 and Fetch's replica id).
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -478,6 +480,9 @@ impl Core {
         let passes_disk = from < durable && durable < bound;
         match read_to(bound).or_else(|work| if passes_disk { read_to(durable) } else { Err(work) }) {
             Ok(batches) => {
+                if ask.isolation != Isolation::LogEnd && !batches.is_empty() {
+                    note_tail_read(log, batches.iter().map(Bytes::len).sum());
+                }
                 let last =
                     batches.last().filter(|_| read.aborted.is_some()).and_then(|last| BatchHeader::parse(last).ok());
                 let aborted = last.map(|last| first_offsets(&log.aborted(from, last.next_offset())));

@@ -29,7 +29,6 @@ mod capacity;
 mod care;
 mod catalog;
 mod commit_delay;
-mod commit_pace;
 mod cuts;
 mod damaged_files;
 mod direct;
@@ -63,6 +62,7 @@ mod scrubbing;
 mod sealed_file;
 mod small_store;
 mod store;
+mod tail_reads;
 mod upkeep;
 mod value_format;
 mod values;
@@ -83,7 +83,7 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::durable::create_durably;
-use super::keys::{Family, Key};
+use super::keys::{Family, Key, LogNumber};
 use super::log_keys::LogKeys;
 use batch_rows::id_of;
 use blocking::block_on;
@@ -448,6 +448,11 @@ impl EngineLayout<'_> {
         while let Some(left) = left()
             && env.timeout(left, store.rolled.notified()).await.is_none()
         {}
+    }
+
+    /// Records that a consumer has read `bytes` of `log` from the tail cache.
+    pub fn note_tail_read(self, log: LogNumber, bytes: u64) {
+        self.0.0.store.tail_reads.add(log, bytes);
     }
 
     /// True if sealing has missed the rows of storage format 4: packed ones, or the mark of an unsorted file.

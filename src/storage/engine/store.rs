@@ -33,6 +33,7 @@ use super::rocks::MEMTABLE_BYTES;
 use super::row_changes::{self, RowChange};
 use super::rows::{RowStore, RowView};
 use super::scheduler::IoScheduler;
+use super::tail_reads::TailReads;
 use super::value_format::{FILE_HEADER_BYTES, Position, SEALED_FOLDER, VALUES_FOLDER};
 use super::values::{NewGroup, ValueLog};
 use super::write::{StorageFailure, Write, io_failed};
@@ -73,6 +74,7 @@ pub(super) struct Store {
     pub known_blocks: Mutex<KnownBlocks>,
     pub direct_reads: DirectReads,
     pub held: HeldValues,
+    pub tail_reads: TailReads,
     pub capacity: Mutex<SortCapacity>,
     /// Signalled when a value file is closed.
     pub rolled: Notify,
@@ -155,6 +157,7 @@ impl Store {
             known_blocks: Mutex::default(),
             direct_reads: DirectReads::new(env),
             held: HeldValues::new(file_bytes, capacity.hold_limits(0.0)),
+            tail_reads: TailReads::new(),
             capacity: Mutex::new(capacity),
             rolled: Notify::new(),
             may_pack: AtomicBool::new(false),
@@ -273,9 +276,12 @@ impl Store {
         *last = LastFlush { at: self.files.env().now(), written_bytes, cost_bytes };
     }
 
-    /// Applies buffered rows after a commit was acknowledged, while clients prepare their next requests. Does so if the
-    /// buffer is full, or if it holds enough rows and the lane `is_idle`.
-    pub(super) fn apply_rows_when_idle(&self, is_idle: bool) -> Result<(), StorageFailure> {
+    /// Prepares for the next commits while clients prepare their next requests. If the lane `is_idle`, writes zeros
+    /// and applies buffered rows. A full buffer is applied in any case.
+    pub(super) fn prepare_next(&self, is_idle: bool) -> Result<(), StorageFailure> {
+        if is_idle {
+            self.values.preallocate()?;
+        }
         let mut pending = self.pending.lock();
         if !(pending.is_full() || (is_idle && pending.is_worth_applying())) {
             return Ok(());

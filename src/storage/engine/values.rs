@@ -299,13 +299,9 @@ impl ValueLog {
         let values_bytes: u64 = values.iter().map(|value| value.bytes.len() as u64).sum();
         let end = position.first_value() + values_bytes + rows.len() as u64;
         let end = if is_padded { end.next_multiple_of(BLOCK as u64) } else { end };
-        let mut disk_bytes = end.next_multiple_of(BLOCK as u64) - direct::block_start(position.at);
-        if self.options.sync && self.options.preallocate && !self.is_saturated.load(Ordering::Relaxed) {
-            values.first().into_iter().for_each(|first| active.prepared.note_log(first.log));
-            let zeros = active.prepared.extend(&*active.file, position.at..end, self.options.value_file_bytes_max);
-            disk_bytes += zeros.map_err(broken)?;
-        }
+        let disk_bytes = end.next_multiple_of(BLOCK as u64) - direct::block_start(position.at);
         self.disk_bytes.fetch_add(disk_bytes, Ordering::Relaxed);
+        active.prepared.note_group(end - position.at);
         let flags = if self.options.sync { SYNCED } else { 0 } | if is_padded { PADDED } else { 0 };
         let unsynced = if self.options.sync { position.at - active.published } else { 0 };
         let (file, salt, head) = (active.file.clone(), active.salt, std::mem::take(&mut active.head));
@@ -354,6 +350,16 @@ impl ValueLog {
         let file = unsealed.entry(number).or_insert_with(begin);
         file.bytes = group.end;
         file.values_bytes = file.values_bytes.map(|bytes| bytes + group.values_bytes);
+    }
+
+    /// Writes zeros for the next groups to overwrite, if they need them. Call it when no commit waits.
+    pub(super) fn preallocate(&self) -> Result<(), Failure> {
+        let is_wanted = self.options.sync && self.options.preallocate && !self.is_saturated.load(Ordering::Relaxed);
+        if is_wanted && let Ok(active) = &mut *self.active.lock() {
+            let zeros = active.prepared.extend(&*active.file, active.end, self.options.value_file_bytes_max);
+            self.disk_bytes.fetch_add(zeros.map_err(broken)?, Ordering::Relaxed);
+        }
+        Ok(())
     }
 
     /// Frees the space behind the last group.

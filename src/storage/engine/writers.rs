@@ -15,7 +15,6 @@ use parking_lot::{Condvar, Mutex, MutexGuard};
 use tokio::time::Instant;
 
 use super::commit_delay::CommitDelay;
-use super::commit_pace::CommitPace;
 use super::direct::Appender;
 use super::full::{FULL_DISK_PAUSE, Failure, retry_while_full};
 use super::lane::Lane;
@@ -36,12 +35,12 @@ const SPACING_MIN: Duration = Duration::from_micros(400);
 /// Under a heavy load they have equal sizes, and may be this far apart. Otherwise each sync waits behind the writes of
 /// the others, all end together, and the disk is idle until the producers have sent more.
 const HEAVY_SPACING_MAX: Duration = Duration::from_millis(20);
+const HEAVY_RATE: f64 = 12e6;
 
 /// What the thread that takes the next commit owns.
 #[derive(Default)]
 struct Taking {
     delay: CommitDelay,
-    pace: CommitPace,
     /// The number of commits taken so far, and when the last one was.
     taken: u64,
     last_taken: Option<Instant>,
@@ -103,19 +102,17 @@ impl LaneThreads {
         loop {
             let mut taking = kept.take().unwrap_or_else(|| self.taking.lock());
             let (usual, last_taken) = (self.slow_commit_time(), taking.last_taken);
-            let is_staggered = usual.is_some() && taking.pace.is_heavy();
-            let overlapping = usual.map(|usual| match is_staggered {
+            let is_staggered = usual.is_some() && self.store.files.scheduler().load().write_rate >= HEAVY_RATE;
+            let spacing = usual.map(|usual| match is_staggered {
                 true => (self.median_commit_time() / IN_FLIGHT_MAX).clamp(SPACING_MIN, HEAVY_SPACING_MAX),
                 false => (usual / IN_FLIGHT_MAX).clamp(SPACING_MIN, 2 * SPACING_MIN),
             });
             let parts = if is_staggered { IN_FLIGHT_MAX as usize } else { 1 };
-            let spacing = overlapping.max(taking.pace.spacing());
             let spacing = || spacing.map(|spacing| self.time_to_next(spacing, last_taken));
             let Some(mut writes) = self.lane.next_commit_blocking(&mut taking.delay, spacing, parts) else { return };
             let _pending = self.store.writing.begin();
             let (turn, count, begun) = (taking.taken, writes.len(), self.env.now());
             (taking.taken, taking.last_taken) = (turn + 1, Some(begun));
-            taking.pace.note_commit(begun, writes.iter().map(|write| write.bytes as u64).sum());
             let placed = self.place(turn, &mut writes, usual.is_some());
             match usual {
                 Some(_) => self.hand_over(taking),
@@ -131,8 +128,8 @@ impl LaneThreads {
                 taking.delay.committed(count, self.lane.queued_writes(), taken);
             }
             if self.lane.failure().is_none() {
-                let applied = self.store.apply_rows_when_idle(self.lane.queued_bytes() == 0);
-                applied.unwrap_or_else(|failure| self.lane.fail_with(failure));
+                let prepared = self.store.prepare_next(self.lane.queued_bytes() == 0);
+                prepared.unwrap_or_else(|failure| self.lane.fail_with(failure));
             }
         }
     }
@@ -240,6 +237,9 @@ impl LaneTask {
                     outcome = self.complete(&mut commit, &mut writes).await;
                 }
                 self.lane.finish(writes, outcome.clone());
+            }
+            if outcome.is_ok() && self.lane.queued_bytes() == 0 {
+                self.store.values.preallocate().unwrap_or_else(|failure| self.lane.fail_with(failure.into()));
             }
         }
         finish(&self.lane, &self.store);

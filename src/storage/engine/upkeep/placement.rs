@@ -14,6 +14,8 @@ use ottla_base::ids::KafkaUuid;
 pub(super) const SOON_MS: i64 = 10 * 60_000;
 /// Up to this many logs in a file, each reader uses much of what it reads.
 const FEW_LOGS: usize = 4;
+/// Up to this many, batches that were consumed at the tail are not sorted for a second reader.
+const CONSUMED_LOGS_MAX: usize = 64;
 /// At most one part in this many is copied out of a file that stays in place.
 const MINORITY_SHARE: u64 = 16;
 /// A log is slow if the typical byte of the file belongs to a log with this many times as much.
@@ -48,6 +50,12 @@ pub(super) struct Placing<'a> {
     pub is_saturated: bool,
     /// Producers are filling the memory for sorting.
     pub is_memory_filling: bool,
+    /// Consumers have read most of the batches at the tail.
+    pub is_consumed: bool,
+}
+
+pub(super) fn is_most(part: u64, bytes: u64) -> bool {
+    10 * part >= 9 * bytes
 }
 
 /// The number of logs that most of the bytes belong to.
@@ -100,8 +108,8 @@ impl Placing<'_> {
         fitting.collect()
     }
 
-    /// True for one topic in runs of 256 KiB, or 64 KiB with few logs; for a short retention and runs of 16 KiB; and
-    /// for runs of 4 KiB if arranging is off.
+    /// True for one topic in runs of 256 KiB, or 64 KiB with few logs; for a short retention and runs of 16 KiB; for
+    /// consumed batches of one retention in runs of 8 KiB; and for runs of 4 KiB if arranging is off.
     fn is_sorting_needless(&self, shares: &[&LogShare]) -> bool {
         let (mut topics, mut short_lived) = (BTreeMap::<KafkaUuid, u64>::new(), 0);
         for share in shares {
@@ -111,12 +119,14 @@ impl Placing<'_> {
             short_lived += if is_small || (0..=SOON_MS).contains(&lifetime.retention_ms) { share.bytes } else { 0 };
         }
         let bytes: u64 = topics.values().sum();
-        let is_most = |part: u64| 10 * part >= 9 * bytes;
         let long_runs = if shares.len() <= FEW_LOGS { 2048 } else { 512 };
-        let lies_together = topics.into_values().any(is_most) && self.has_runs(shares, long_runs);
+        let lies_together = topics.into_values().any(|part| is_most(part, bytes)) && self.has_runs(shares, long_runs);
         let is_unwanted = !self.rules.may_arrange && self.has_runs(shares, 32_768);
-        let expires_soon = is_most(short_lived) && self.has_runs(shares, 8192);
-        is_unwanted || (self.is_worth_keeping(shares) && (lies_together || expires_soon))
+        let expires_soon = is_most(short_lived, bytes) && self.has_runs(shares, 8192);
+        let has_one_class = shares.windows(2).all(|it| self.lifetime(it[0]).class() == self.lifetime(it[1]).class());
+        let is_consumed =
+            self.is_consumed && shares.len() <= CONSUMED_LOGS_MAX && has_one_class && self.has_runs(shares, 16_384);
+        is_unwanted || (self.is_worth_keeping(shares) && (lies_together || expires_soon || is_consumed))
     }
 
     fn is_worth_keeping(&self, shares: &[&LogShare]) -> bool {

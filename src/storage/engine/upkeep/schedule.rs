@@ -164,8 +164,7 @@ impl UpkeepSchedule {
             let earned = (appended - before) / ALLOWANCE_SHARE + (elapsed / 3600.0 * file_bytes as f64) as u64;
             (self.spent, self.load) = (self.spent.saturating_sub(earned), Some((now, appended)));
             let per_delay = ((appended - before) as f64 / elapsed * delay) as u64;
-            let needed = if work.sorts_from_memory() { 1 } else { per_delay / file_bytes + 2 };
-            let wanted = if per_delay < file_bytes / 8 { 0 } else { needed };
+            let wanted = if per_delay < file_bytes / 8 { 0 } else { per_delay / file_bytes + 2 };
             ledger.spares_wanted = wanted.min(work.rules.room_bytes / 4 / file_bytes).min(10) as usize;
         }
         // Large commits gain little from a spare, and a start after a crash has to search its old bytes.

@@ -9,7 +9,7 @@ use std::sync::atomic::Ordering;
 
 use super::in_place::InPlaceFiles;
 use super::output::{SealedOutput, in_order};
-use super::placement::{FilePlacement, Placing, StayReason, busy_shares};
+use super::placement::{FilePlacement, Placing, StayReason, busy_shares, is_most};
 use super::rules::Lifetimes;
 use super::sources::CopySources;
 use super::survey::{Holdings, IN_ROWS, LogShare, Sealable, SealableRows};
@@ -89,6 +89,11 @@ impl SealingWindow {
         (holdings, sources): (&mut Holdings, &CopySources),
     ) -> SealingWindow {
         let lifetimes = (work.rules.lifetimes)();
+        let mut logs = BTreeMap::<LogNumber, u64>::new();
+        for share in files.iter().filter_map(|file| holdings.shares.get(&file.number)).flatten() {
+            *logs.entry(share.log()).or_default() += share.bytes;
+        }
+        let read_bytes: u64 = logs.iter().map(|(log, bytes)| work.store.tail_reads.take(*log, *bytes)).sum();
         let placing = Placing {
             rules: work.rules,
             lifetimes: &lifetimes,
@@ -96,6 +101,7 @@ impl SealingWindow {
             may_pack: work.store.may_pack.load(Ordering::Relaxed),
             is_saturated: work.is_saturated(),
             is_memory_filling: work.sorts_from_memory() && work.is_busy(),
+            is_consumed: is_most(read_bytes, logs.values().sum()),
         };
         let plan = |file: &UnsealedFile| {
             let shares = holdings.shares.remove(&file.number).unwrap_or_default();

@@ -28,6 +28,7 @@ impl ValueLog {
         self.write(&mut group, &mut Appender::default()).unwrap();
         self.sync_group(&group).unwrap();
         self.publish(&mut group);
+        self.preallocate().unwrap();
         group.bytes()
     }
 

@@ -110,3 +110,29 @@ async fn a_fetch_ends_early_before_a_block_that_the_next_fetch_can_hold() {
     assert_eq!(batches_read(block_bytes), 1);
     assert!(batches_read(block_bytes - 1) > 1);
 }
+
+#[tokio::test(start_paused = true)]
+async fn batches_are_written_once_if_consumers_read_them_at_the_tail() {
+    let cases = [
+        (0..20, 0..20, false),
+        (0..20, 0..10, true),
+        (0..20, 0..0, true),
+        (0..90, 0..90, true),
+        // The logs from 100 on have another retention.
+        (90..110, 90..110, true),
+    ];
+    for (logs, consumed, is_copied) in cases {
+        let rig = Rig::new();
+        for base in (0..100).step_by(2) {
+            rig.append(logs.clone(), base..base + 2, 1000).await;
+            let bytes = 2 * batch(0, 1000).len() as u64;
+            consumed.clone().for_each(|log| EngineLayout(&rig.engine).note_tail_read(log, bytes));
+            rig.wait(1).await;
+        }
+        rig.wait(100).await;
+        let figures = rig.engine.figures();
+        let copied_percent = 100 * figures.arranged_bytes / figures.appended_bytes;
+        assert!(if is_copied { copied_percent >= 90 } else { copied_percent < 10 }, "{consumed:?}: {figures:?}");
+        rig.check_batches(logs.start, 0..100, 1000);
+    }
+}

@@ -1,0 +1,29 @@
+//! How much of each log consumers have read at the tail. Sorting those batches would gain nothing.
+//!
+//! The counts are estimates, so that a fetch takes no lock for them: logs share a counter if their numbers collide.
+
+use std::sync::atomic::{AtomicU64, Ordering};
+
+use crate::keys::LogNumber;
+
+const COUNTERS: usize = 256;
+
+pub(super) struct TailReads([AtomicU64; COUNTERS]);
+
+impl TailReads {
+    pub(super) fn new() -> TailReads {
+        TailReads([const { AtomicU64::new(0) }; COUNTERS])
+    }
+
+    pub(super) fn add(&self, log: LogNumber, bytes: u64) {
+        self.0[log as usize % COUNTERS].fetch_add(bytes, Ordering::Relaxed);
+    }
+
+    /// How many of the `bytes` of `log` that are being sealed were read. Some of a surplus is kept, because consumers
+    /// are in the next file by now. More of it means that several read the same.
+    pub(super) fn take(&self, log: LogNumber, bytes: u64) -> u64 {
+        let read = self.0[log as usize % COUNTERS].swap(0, Ordering::Relaxed);
+        self.add(log, read.saturating_sub(bytes).min(bytes / 2));
+        read.min(bytes)
+    }
+}
