@@ -19,7 +19,7 @@ use super::io_budget::IoClass;
 use super::reads::{GAP_MAX, runs};
 use super::value_format::{FileNumber, ValuePlace};
 use super::volume::BLOCK;
-use ottla_base::env::{Env, delayable_blocking};
+use ottla_base::env::Env;
 use ottla_base::memory::sorting_bytes;
 
 /// The blocks that are remembered as read once: 4 GB of batches.
@@ -42,7 +42,7 @@ pub(super) struct DirectReads {
 
 impl DirectReads {
     pub(super) fn new(env: &Env) -> DirectReads {
-        let buffers_max = 3 + sorting_bytes(&env.memory().shares()) / 3 / LARGE_PAGE;
+        let buffers_max = 2 + sorting_bytes(&env.memory().shares()) / 3 / LARGE_PAGE;
         DirectReads {
             buffers: Pool::new(LARGE_PAGE),
             buffers_max,
@@ -63,8 +63,9 @@ impl DirectReads {
             && let Some(read) = self.prepare(files, next)
         {
             self.ahead.lock().push((next.to_vec(), read.clone(), files.env().now()));
+            // The buffers bound these threads. On a disk that hangs, they must not take those of other directories.
             let env = files.env().clone();
-            files.env().spawn(async move { delayable_blocking(&env, move || read.is_some()).await });
+            files.env().spawn(async move { env.priority_blocking(move || read.is_some()).await });
         }
         let bytes = read.as_deref()?[..wanted.len()].to_vec();
         let mut read_once = self.read_once.lock();

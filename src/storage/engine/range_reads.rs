@@ -131,7 +131,7 @@ impl RangeRead {
         let bytes: u64 = blocks.get(..count)?.iter().map(|block| u64::from(block.place.length)).sum();
         // A response that ends before a small batch must still be worth its round trip.
         let is_short = count == blocks.len() && !is_complete && bytes < (self.bytes_max / 2).min(AHEAD_BYTES);
-        blocks.truncate(count + (AHEAD_BYTES / BLOCK_BYTES_MAX) as usize);
+        blocks.truncate(count + count.max((AHEAD_BYTES / BLOCK_BYTES_MAX) as usize));
         (bytes >= count as u64 * RANGE_BYTES_MIN && !is_short).then_some((blocks, count))
     }
 

@@ -237,7 +237,7 @@ async fn direct_reads_end_while_responses_keep_all_buffers() {
         [(); 2].map(|()| fixture.read(SHORT_RUN, VALID_MAX)).into_iter().find(|ranges| is_buffered(ranges))
     };
     let mut responses: Vec<_> = std::iter::from_fn(read_twice).take(100).collect();
-    assert!((3..=35).contains(&responses.len()), "{}", responses.len());
+    assert!((2..=34).contains(&responses.len()), "{}", responses.len());
     responses.pop();
     assert!(read_twice().is_some());
 }
