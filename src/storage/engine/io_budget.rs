@@ -41,8 +41,8 @@ const OPERATION_BYTES: u64 = 32 << 10;
 const WAIT_MAX: Duration = Duration::from_secs(1);
 /// The size into which operations are split: 2 ms of a volume with 125 MB/s.
 const SLICE_BYTES: usize = 256 << 10;
-/// Producers wait for the disk if commits of this size take most of the time.
-const FULL_COMMIT_BYTES: u64 = 64 << 10;
+/// Producers wait for the disk if commits of this size follow each other without a gap.
+const FULL_COMMIT_BYTES: u64 = 256 << 10;
 
 /// The priority of a read or a write, highest first.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -216,7 +216,7 @@ impl IoBudget {
         self.interval_begun = now;
         self.used = ended.used.map(|bytes| bytes as f64 / seconds);
         let is_backlogged =
-            ended.busy >= elapsed * 3 / 5 && ended.written >= u64::from(ended.commits) * FULL_COMMIT_BYTES;
+            ended.busy >= elapsed * 4 / 5 && ended.written >= u64::from(ended.commits) * FULL_COMMIT_BYTES;
         let weight = 1.0 - (-2.0 * seconds).exp();
         let average = |mean: &mut f64, sample: f64| *mean += (sample - *mean) * weight;
         average(&mut self.load.write_rate, ended.written as f64 / seconds);

@@ -93,7 +93,13 @@ impl SealingWindow {
         for share in files.iter().filter_map(|file| holdings.shares.get(&file.number)).flatten() {
             *logs.entry(share.log()).or_default() += share.bytes;
         }
-        let read_bytes: u64 = logs.iter().map(|(log, bytes)| work.store.tail_reads.take(*log, *bytes)).sum();
+        let window_bytes = logs.values().sum();
+        // Batches that outlive the deadline for reclaiming would be rewritten anyway, and are more often replayed.
+        let consumed_bytes = |(log, bytes): (&LogNumber, &u64)| {
+            let lifetime = lifetimes.get(log)?.at_rate(work.write_rate_of(*bytes, window_bytes));
+            let is_brief = (0..=work.rules.reclaim_delay_max.as_millis() as i64).contains(&lifetime.retention_ms);
+            is_brief.then_some(work.store.tail_reads.take(*log, *bytes))
+        };
         let placing = Placing {
             rules: work.rules,
             lifetimes: &lifetimes,
@@ -101,7 +107,7 @@ impl SealingWindow {
             may_pack: work.store.may_pack.load(Ordering::Relaxed),
             is_saturated: work.is_saturated(),
             is_memory_filling: work.sorts_from_memory() && work.is_busy(),
-            is_consumed: is_most(read_bytes, logs.values().sum()),
+            is_consumed: is_most(logs.iter().filter_map(consumed_bytes).sum(), window_bytes),
         };
         let plan = |file: &UnsealedFile| {
             let shares = holdings.shares.remove(&file.number).unwrap_or_default();

@@ -142,13 +142,14 @@ impl SealingSchedule {
         let (Some(oldest), bytes) = work.store.values.backlog() else { return None };
         let (now, active) = (work.env.now(), work.store.values.end().file);
         self.erasure = self.erasure.filter(|(last, _)| oldest.number <= *last);
-        let is_old = now >= oldest.begun + work.rules.seal_delay && bytes >= work.file_bytes() / 8;
+        let is_old = now >= oldest.begun + work.rules.seal_delay;
         let has_batches = bytes > oldest.bytes || oldest.values_bytes != Some(0);
         let is_after_burst = work.seals_early()
             && work.burst_ended().is_some_and(|ended| oldest.begun < ended)
             && bytes >= work.file_bytes() / if self.has_remainder { 64 } else { 4 };
-        let is_wanted =
-            !work.rules.is_short_of_space && has_batches && (is_old || is_after_burst || work.rules.seals_all);
+        let is_worthwhile = (is_old && bytes >= work.file_bytes() / 8) || is_after_burst || work.rules.seals_all;
+        // A reused file has old bytes until it is closed.
+        let is_wanted = (has_batches && is_worthwhile) || (is_old && work.store.values.has_old_bytes());
         let is_needed = is_purged || !ledger.sealing.is_converted || self.erasure.is_some_and(|(_, at)| at <= now);
         let is_early = work.seals_early() && oldest.number < active;
         if is_needed {
@@ -156,7 +157,7 @@ impl SealingSchedule {
         } else if is_early && (work.is_saturated() || work.store.held.has_closed_file(active)) {
             Some(SealingTrigger::Closed)
         } else {
-            is_wanted.then_some(SealingTrigger::Due)
+            (is_wanted && !work.rules.is_short_of_space).then_some(SealingTrigger::Due)
         }
     }
 

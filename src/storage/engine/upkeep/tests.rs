@@ -27,13 +27,13 @@ fn options() -> EngineOptions {
     EngineOptions { value_file_bytes_max: FILE_BYTES, preallocate: false, ..EngineOptions::default() }
 }
 
-/// Each ten logs are a topic. Those from 100 on expire after a minute.
+/// Each ten logs are a topic. Those from 100 on expire after a minute, and those from 200 on after an hour.
 fn rules() -> UpkeepRules {
     let lifetime = |log: LogNumber| {
-        let retention_ms = if log < 100 { -1 } else { 60_000 };
+        let retention_ms = [-1, 60_000, 3_600_000][log as usize / 100];
         (log, Lifetime { topic: KafkaUuid((log / 10).into()), retention_ms, retention_bytes: -1, is_compacted: false })
     };
-    UpkeepRules { lifetimes: Arc::new(move || (0..200).map(lifetime).collect()), ..UpkeepRules::default() }
+    UpkeepRules { lifetimes: Arc::new(move || (0..300).map(lifetime).collect()), ..UpkeepRules::default() }
 }
 
 fn batch(base: i64, bytes: usize) -> Bytes {
@@ -297,24 +297,45 @@ async fn a_purge_reaches_the_open_file_and_sealed_files_but_not_other_topics() {
     }
 }
 
+fn has_spare(disk: &MemoryDisk) -> bool {
+    holders(disk).iter().any(|path| path.to_string_lossy().ends_with(SPARE))
+}
+
+/// An engine with the planted value in a sealed file and in a spare.
+async fn with_planted_spare() -> (Rig, MemoryDisk) {
+    let (rig, disk) = with_spares().await;
+    // The value lies far behind the start of its file, where a reuse overwrites it late.
+    rig.trickle(2..22, 0..25, 900).await;
+    plant(&rig).await;
+    for base in (25..100).take_while(|_| !has_spare(&disk)) {
+        rig.append(2..22, base..base + 1, 900).await;
+        rig.wait(1).await;
+    }
+    assert!(has_spare(&disk));
+    (rig, disk)
+}
+
+#[tokio::test(start_paused = true)]
+async fn the_old_bytes_of_a_reused_file_go_when_producers_stop() {
+    for logs in [30..30, 30..31] {
+        let (rig, disk) = with_planted_spare().await;
+        while rig.engine.keep_up(UpkeepRules { seals_all: true, ..rules() }).await.unwrap() {}
+        rig.append(logs.clone(), 0..1, 10).await;
+        assert_eq!((has_spare(&disk), holders(&disk).len()), (false, 2));
+        rig.wait(70).await;
+        assert_eq!(holders(&disk).len(), 1, "{logs:?}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_purge_reaches_a_spare_and_the_file_that_was_made_of_one() {
     for is_reused in [false, true] {
-        let (rig, disk) = with_spares().await;
-        let has_spare = || holders(&disk).iter().any(|path| path.to_string_lossy().ends_with(SPARE));
-        // The value lies far behind the start of its file, where a reuse overwrites it late.
-        rig.trickle(2..22, 0..25, 900).await;
-        plant(&rig).await;
-        for base in (25..100).take_while(|_| !has_spare()) {
-            rig.append(2..22, base..base + 1, 900).await;
-            rig.wait(1).await;
-        }
-        assert!(has_spare());
+        let (rig, disk) = with_planted_spare().await;
         if is_reused {
             rig.engine.0.store.values.want_roll();
         }
         rig.delete(1..2, 1).await;
-        assert_eq!((has_spare(), holders(&disk).len()), (!is_reused, 2));
+        assert_eq!((has_spare(&disk), holders(&disk).len()), (!is_reused, 2));
         let (purged, ()) = tokio::join!(rig.engine.purge([KafkaUuid(0)].into()), rig.wait(2));
         assert_eq!((purged, holders(&disk)), (Ok(()), Vec::new()));
     }

@@ -114,12 +114,13 @@ async fn a_fetch_ends_early_before_a_block_that_the_next_fetch_can_hold() {
 #[tokio::test(start_paused = true)]
 async fn batches_are_written_once_if_consumers_read_them_at_the_tail() {
     let cases = [
-        (0..20, 0..20, false),
-        (0..20, 0..10, true),
-        (0..20, 0..0, true),
-        (0..90, 0..90, true),
-        // The logs from 100 on have another retention.
-        (90..110, 90..110, true),
+        (200..220, 200..220, false),
+        (200..220, 200..210, true),
+        (200..220, 0..0, true),
+        (200..290, 200..290, true),
+        // Two retentions, and none.
+        (190..210, 190..210, true),
+        (0..20, 0..20, true),
     ];
     for (logs, consumed, is_copied) in cases {
         let rig = Rig::new();
