@@ -10,6 +10,7 @@ use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures_util::FutureExt;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
@@ -63,9 +64,8 @@ impl DirectReads {
             && let Some(read) = self.prepare(files, next)
         {
             self.ahead.lock().push((next.to_vec(), read.clone(), files.env().now()));
-            // The buffers bound these threads. On a disk that hangs, they must not take those of other directories.
-            let env = files.env().clone();
-            files.env().spawn(async move { env.priority_blocking(move || read.is_some()).await });
+            // One poll starts it. It takes none of the threads that directories share; the buffers are its bound.
+            files.env().priority_blocking(move || read.is_some()).now_or_never();
         }
         let bytes = read.as_deref()?[..wanted.len()].to_vec();
         let mut read_once = self.read_once.lock();
