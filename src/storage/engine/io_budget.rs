@@ -215,8 +215,11 @@ impl IoBudget {
         let (ended, seconds) = (std::mem::take(&mut self.interval), elapsed.as_secs_f64());
         self.interval_begun = now;
         self.used = ended.used.map(|bytes| bytes as f64 / seconds);
+        let is_loaded =
+            |fifths, bytes| ended.busy >= elapsed * fifths / 5 && ended.written >= u64::from(ended.commits) * bytes;
+        // On a slow disk, small commits are busy with the latency, and leave most of the bandwidth unused.
         let is_backlogged =
-            ended.busy >= elapsed * 4 / 5 && ended.written >= u64::from(ended.commits) * FULL_COMMIT_BYTES;
+            is_loaded(4, FULL_COMMIT_BYTES) || (self.base_latency() < SLOW_DISK && is_loaded(3, FULL_COMMIT_BYTES / 4));
         let weight = 1.0 - (-2.0 * seconds).exp();
         let average = |mean: &mut f64, sample: f64| *mean += (sample - *mean) * weight;
         average(&mut self.load.write_rate, ended.written as f64 / seconds);

@@ -137,3 +137,18 @@ fn the_load_follows_the_producers_and_decays() {
     assert!((99.0..101.0).contains(&(load.write_rate / MB)) && load.backlog_share > 0.9, "{load:?}");
     assert!(budget.load(at(8000)).write_rate < MB / 10.0);
 }
+
+#[test]
+fn medium_commits_saturate_only_a_fast_disk() {
+    let is_backlogged = |bytes: u64, taken_us: u64| {
+        let began = Env::real().now();
+        let mut budget = IoBudget::new(began);
+        let gap = Duration::from_micros(taken_us) * 3 / 2;
+        let commits = Duration::from_secs(3).div_duration_f64(gap) as u32;
+        (1..=commits).for_each(|number| budget.note_commit(began + gap * number, bytes, gap * 2 / 3));
+        budget.load(began + gap * commits).backlog_share > 0.5
+    };
+    assert!(is_backlogged(100_000, 400));
+    assert!(!is_backlogged(16_000, 400));
+    assert!(!is_backlogged(100_000, 3600));
+}
