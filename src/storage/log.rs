@@ -25,8 +25,7 @@ pub use following::{FollowerBatches, FollowerRefused, PreparedTruncation, Trunca
 pub use home::LogHome;
 pub use moving::{Copied, CopyRead, CopyStep, Extent, next_step};
 pub use reading::{
-    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, VerifiedRead, lacks_key, note_tail_read,
-    read_verified,
+    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, VerifiedRead, lacks_key, read_verified,
 };
 pub(super) use reading::{sound_batch, visit_aborted};
 
@@ -34,7 +33,7 @@ use bytes::Bytes;
 
 use super::aborted::{AbortedTransaction, AbortedTransactions};
 use super::append_origin::AppendOrigin;
-use super::engine::{StorageFailure, Write};
+use super::engine::{EngineLayout, StorageFailure, Write};
 use super::envelope;
 use super::epochs::Epochs;
 use super::keys::{self, Family, LogNumber, RowKind};
@@ -101,6 +100,11 @@ pub struct PartitionLog {
     role: LogRole,
     /// `None` without orders and encryption.
     rewritten: Option<Box<RewriteProgress>>,
+}
+
+/// Records that a consumer has read `bytes` of `log` from memory.
+pub fn note_tail_read(log: &PartitionLog, bytes: usize) {
+    EngineLayout(&log.home.engine).note_tail_read(log.number, bytes as u64);
 }
 
 impl PartitionLog {

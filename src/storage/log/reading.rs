@@ -10,10 +10,9 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use super::PartitionLog;
 use super::home::LogHome;
 use crate::aborted::{AbortedSearch, AbortedTransaction};
-use crate::engine::{Engine, EngineLayout, RangeRead, StorageFailure, SummarizedRange};
+use crate::engine::{Engine, RangeRead, StorageFailure, SummarizedRange};
 use crate::envelope;
 use crate::epochs::Epochs;
 use crate::keys::{self, Family, LogNumber, RowKind};
@@ -100,11 +99,6 @@ pub struct VerifiedRead {
     pub ranges: Vec<SummarizedRange>,
     /// Empty unless they were asked for.
     pub aborted: Vec<AbortedTransaction>,
-}
-
-/// Records that a consumer has read `bytes` of `log` from memory.
-pub fn note_tail_read(log: &PartitionLog, bytes: usize) {
-    EngineLayout(&log.home.engine).note_tail_read(log.number, bytes as u64);
 }
 
 /// Finds the first batches of `read` as ranges of files. `None` if they have to be read with [`ColdRead::run`], which
