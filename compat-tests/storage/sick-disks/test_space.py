@@ -1,6 +1,7 @@
 """A disk that compaction or another program fills, and the memory of frequent deletions. Mounting takes root."""
 
 import shutil
+import time
 from collections.abc import Iterator
 from contextlib import contextmanager
 from pathlib import Path
@@ -37,6 +38,10 @@ def filled(work: Path, share: float) -> Iterator[tuple[SickCluster, Volume]]:
                     producer.produce("state", SEEDED.randbytes(4000), b"%d" % key, key // 20 % PARTITIONS)
                 number += 1
                 assert producer.flush(LIMIT_S) == 0
+            # Compaction leaves out the newest segment, which can hold a fifth of the records on a fast machine.
+            for partition in range(PARTITIONS):
+                producer.produce("state", b"", b"last", partition, timestamp=int(time.time() * 1000) + 1000)
+            assert producer.flush(LIMIT_S) == 0
             yield cluster, volume
 
 
