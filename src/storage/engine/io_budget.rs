@@ -70,6 +70,12 @@ pub(super) struct DiskLoad {
     pub backlog_share: f64,
 }
 
+impl DiskLoad {
+    pub(super) fn is_heavy(self) -> bool {
+        self.write_rate >= 12.0 * MB
+    }
+}
+
 #[derive(Default)]
 struct Interval {
     commits: u32,

@@ -279,7 +279,8 @@ impl Store {
     /// Prepares for the next commits while clients prepare their next requests. If the lane `is_idle`, writes zeros
     /// and applies buffered rows. A full buffer is applied in any case.
     pub(super) fn prepare_next(&self, is_idle: bool) -> Result<(), StorageFailure> {
-        if is_idle {
+        // Batches of several logs may be written again by sealing. Zeros would be a third write.
+        if is_idle && (self.capacity.lock().busy_logs <= 1 || !self.files.scheduler().load().is_heavy()) {
             self.values.preallocate()?;
         }
         let mut pending = self.pending.lock();

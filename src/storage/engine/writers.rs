@@ -35,7 +35,6 @@ const SPACING_MIN: Duration = Duration::from_micros(400);
 /// Under a heavy load they have equal sizes, and may be this far apart. Otherwise each sync waits behind the writes of
 /// the others, all end together, and the disk is idle until the producers have sent more.
 const HEAVY_SPACING_MAX: Duration = Duration::from_millis(20);
-const HEAVY_RATE: f64 = 12e6;
 
 /// What the thread that takes the next commit owns.
 #[derive(Default)]
@@ -102,7 +101,7 @@ impl LaneThreads {
         loop {
             let mut taking = kept.take().unwrap_or_else(|| self.taking.lock());
             let (usual, last_taken) = (self.slow_commit_time(), taking.last_taken);
-            let is_staggered = usual.is_some() && self.store.files.scheduler().load().write_rate >= HEAVY_RATE;
+            let is_staggered = usual.is_some() && self.store.files.scheduler().load().is_heavy();
             let spacing = usual.map(|usual| match is_staggered {
                 true => (self.median_commit_time() / IN_FLIGHT_MAX).clamp(SPACING_MIN, HEAVY_SPACING_MAX),
                 false => (usual / IN_FLIGHT_MAX).clamp(SPACING_MIN, 2 * SPACING_MIN),
