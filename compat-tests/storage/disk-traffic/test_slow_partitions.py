@@ -29,7 +29,8 @@ def test_small_blocks_are_merged(tmp_path: Path) -> None:
         node.start()
         before = read_calls(node)
         read = run(node, "slow", "each", {"partitions": SLOW_PARTITIONS})["bytes"]
-        reads_per_mb = (read_calls(node) - before) / (read / 1e6)
+        # Each partition takes one request, which is read from its socket.
+        reads_per_mb = (read_calls(node) - before - SLOW_PARTITIONS) / (read / 1e6)
         print(f"{SEALINGS} sealings: {reads_per_mb:.1f} reads per MB")
         assert read > SEALINGS * SLOW_PARTITIONS * 160 and 1 < reads_per_mb <= 50
 

@@ -80,6 +80,6 @@ def settle(node: Broker, quiet_s: float) -> None:
 
 
 def read_calls(node: Broker) -> int:
-    """System calls that read from a file or a pipe; sockets are read by others."""
+    """System calls that read from a file, a pipe or a client's socket."""
     lines = Path(f"/proc/{node.pid}/io").read_text().splitlines()
     return next(int(line.split()[1]) for line in lines if line.startswith("syscr:"))
