@@ -280,7 +280,7 @@ impl Store {
     /// and applies buffered rows. A full buffer is applied in any case.
     pub(super) fn prepare_next(&self, is_idle: bool) -> Result<(), StorageFailure> {
         // Batches of several logs may be written again by sealing. Zeros would be a third write.
-        if is_idle && (self.capacity.lock().busy_logs <= 1 || !self.files.scheduler().load().is_heavy()) {
+        if is_idle && (self.capacity.lock().busy_logs == 1 || !self.files.scheduler().load().is_heavy()) {
             self.values.preallocate()?;
         }
         let mut pending = self.pending.lock();
