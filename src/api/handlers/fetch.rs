@@ -50,8 +50,10 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
     let (version, services) = (ctx.request.version, ctx.services.clone());
     let replica = if version >= 15 { request.replica_state.replica_id.0 } else { request.replica_id.0 };
     let (is_follower, is_repair) = (replica >= 0, replica == DEBUGGING_CONSUMER && private_fields::is_repair(&request));
-    let (clock, image) = ((services.env.wall_ms() as u64, services.env.random_u64()), services.metadata.image());
-    let asked = SessionRequest::read(&request, version, is_follower, clock);
+    let image = services.metadata.image();
+    // The generator has a node-wide lock, and only a new session needs an ID.
+    let random = if request.session_epoch == 0 { services.env.random_u64() } else { 0 };
+    let asked = SessionRequest::read(&request, version, is_follower, (services.env.wall_ms() as u64, random));
     let (params, gap_format) = (params(ctx, &request, replica, &image), gap_format(&request, version, replica));
     if is_follower && private_fields::is_sync_report(&request) {
         // It takes effect here, while the follower's fetch before it may still wait.
