@@ -3,8 +3,8 @@
 //! Clients keep a fixed number of requests in flight. The clients that one commit has answered send again while the
 //! next commit, with the other clients' writes, is being synced. Two half-size commits then alternate, each with its
 //! own fsync and wake-ups. To merge them, the lane waits until as many writes are queued as were recently in flight, up
-//! to a small cap, and at most for one commit's duration. If no writes arrive, as with clients that send at a fixed
-//! rate, it backs off exponentially and waits only occasionally.
+//! to a small cap. It waits only for as long as the awaited writes gain more latency than the queued ones lose. If none
+//! arrives in that time, as with clients that send at a fixed rate, it backs off exponentially.
 
 use std::time::Duration;
 
@@ -41,7 +41,8 @@ impl CommitDelay {
             self.skipped -= 1;
             return None;
         }
-        Some((enough, self.commit.min(PAUSE_MAX)))
+        // Each queued write loses the pause, and each awaited one saves the rest of a commit.
+        Some((enough, (self.commit * (enough - queued) as u32 / enough as u32).min(PAUSE_MAX)))
     }
 
     /// Records a delay that began with `before` queued writes and ended with `after`.
@@ -85,6 +86,14 @@ mod tests {
         assert_eq!(delay.choose(1, 100), None, "one at a time");
         (0..1000).for_each(|_| delay.committed(5, 0, Duration::from_secs(1)));
         assert_eq!(delay.choose(1, 100), Some((5, PAUSE_MAX)));
+    }
+
+    #[test]
+    fn a_write_does_not_wait_for_a_second_one_that_is_a_whole_commit_away() {
+        let mut delay = CommitDelay::default();
+        (0..100).for_each(|_| delay.committed(2, 0, COMMIT));
+        let (writes, pause) = delay.choose(1, 100).unwrap();
+        assert!(writes == 2 && (COMMIT / 3..=COMMIT / 2).contains(&pause), "{pause:?}");
     }
 
     #[test]
