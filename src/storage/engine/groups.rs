@@ -4,8 +4,8 @@
 //! group's checksum, a zero after the last group, or reported. A group that is cut off at the end of the last file is a
 //! torn write and only a note, unless changing one byte of its header makes it valid: then that byte was corrupted. A
 //! last group that was written over zeros and lacks a sector is also a note, unless one changed byte explains its
-//! checksum. So is a broken group that no later one knows to have been synced, and the old bytes behind the last group
-//! of a reused file are nothing at all.
+//! checksum. So is a broken group that no later one knows to have been synced, and the last group of a reused file,
+//! unless one flipped bit explains it. The old bytes behind that are nothing at all.
 
 use std::io;
 use std::ops::Range;
@@ -27,6 +27,7 @@ use crate::findings::Finding;
 const SECTOR: usize = 512;
 /// How far behind a broken group the old bytes of a reused file are searched for a valid one.
 const SEARCHED_BYTES_MAX: u64 = 32 << 20;
+const LAST_GROUP_DAMAGED: &str = "the most recently written data in this file is corrupt (checksum mismatch)";
 
 /// The position and size of a valid group.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
@@ -148,19 +149,24 @@ impl StoredFile {
             if self.is_zero_from(at)? {
                 break;
             }
-            let next = self.next_group(at + 1, salt, &|_| true)?;
-            if is_last && let Some(note) = self.unfinished(at, next.is_some(), salt)? {
-                findings.extend(note);
-                break;
-            }
-            findings.push(self.explain(at, next, is_last, salt)?);
+            let (finding, next) = self.examine(at, is_last, salt)?;
+            findings.extend(finding);
             at = next.unwrap_or(self.length);
         }
         Ok(findings)
     }
 
-    /// What is to be said if the invalid bytes at `at` of the last file are no damage: groups that were written at the
-    /// same time as later ones, or the old bytes of a reused file. `None` if they need another explanation.
+    /// What the invalid bytes at `at` are, and the position of a valid group after them if they are damage.
+    pub(super) fn examine(&self, at: u64, is_last: bool, salt: u32) -> io::Result<(Option<Finding>, Option<u64>)> {
+        let next = self.next_group(at + 1, salt, &|_| true)?;
+        if is_last && let Some(finding) = self.unfinished(at, next.is_some(), salt)? {
+            return Ok((finding, None));
+        }
+        Ok((Some(self.explain(at, next, is_last, salt)?), next))
+    }
+
+    /// What is to be said if the invalid bytes at `at` of the last file may be no damage: groups that were written at
+    /// the same time as later ones, or the end of a reused file. `None` if they need another explanation.
     fn unfinished(&self, at: u64, has_next: bool, salt: u32) -> io::Result<Option<Option<Finding>>> {
         let what = "incomplete write, typical of a power failure; it will be truncated at startup";
         let note = Finding::note(&self.path, Some(at), what);
@@ -168,9 +174,39 @@ impl StoredFile {
             let was_in_flight = self.next_group(at + 1, salt, &|group| group.synced_before.is_some())?.is_some();
             return Ok((was_in_flight && self.synced_behind(at, salt)?.is_none()).then_some(Some(note)));
         }
+        if self.is_reused() && self.has_flipped_bit(at, salt)? {
+            return Ok(Some(Some(Finding::damage(&self.path, Some(at), LAST_GROUP_DAMAGED))));
+        }
         let group = ValueGroup::of_header(&self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?, at);
         let has_old_bytes = self.is_reused() && group.map_or(at, |group| group.end()) + BLOCK as u64 <= self.length;
         Ok(has_old_bytes.then(|| group.map(|_| note)))
+    }
+
+    /// True if a group at `at` is one bit away from a valid one that zeros fill up to its last block. Old bytes cannot
+    /// be told from missing sectors, so other damage to it looks like a torn write.
+    fn has_flipped_bit(&self, at: u64, salt: u32) -> io::Result<bool> {
+        let stored = self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?;
+        for flipped in std::iter::once(None).chain((0..8 * stored.len()).map(Some)) {
+            let mut header = stored.clone();
+            flipped.inspect(|bit| header[bit / 8] ^= 1 << (bit % 8));
+            let Some(group) = ValueGroup::of_header(&header, at) else { continue };
+            let end = group.summed_end().next_multiple_of(BLOCK as u64);
+            if end > self.length.min(at + SEARCHED_BYTES_MAX) {
+                continue;
+            }
+            let padding = self.read(group.summed_end(), (end - group.summed_end()) as usize)?;
+            let flips = u32::from(flipped.is_some()) + padding.iter().map(|byte| byte.count_ones()).sum::<u32>();
+            let read = || self.read(at, (group.summed_end() - at) as usize);
+            let is_explained = match flips {
+                0 => changed_byte(&read()?, salt, u32::is_power_of_two).is_some(),
+                1 => is_whole(&header, &read()?[HEADER_BYTES..], salt),
+                _ => false,
+            };
+            if is_explained {
+                return Ok(true);
+            }
+        }
+        Ok(false)
     }
 
     /// The position of a valid group that was written after the byte `at` had been synced.
@@ -259,7 +295,7 @@ impl StoredFile {
             return Ok(Finding::note(&self.path, Some(at), what));
         }
         if group.is_some_and(|group| group.end() <= self.length) {
-            return damage("the most recently written data in this file is corrupt (checksum mismatch)".into());
+            return damage(LAST_GROUP_DAMAGED.into());
         }
         let is_torn = group.is_some() || (left < HEADER_BYTES as u64 && begins);
         if !is_torn || self.was_whole(at, salt)? {
@@ -287,7 +323,7 @@ impl StoredFile {
             start += sector.len();
         }
         // Records may contain sectors of zeros, so those alone do not prove a power cut.
-        let changed = group.and_then(|group| changed_byte(&bytes[..(group.summed_end() - at) as usize], salt));
+        let changed = group.and_then(|it| changed_byte(&bytes[..(it.summed_end() - at) as usize], salt, |_| true));
         Ok(zero_sectors.iter().any(|sector| changed.is_none_or(|place| sector.contains(&place))))
     }
 
@@ -327,17 +363,18 @@ fn checksum_difference(header: &[u8], body: &[u8], salt: u32) -> u32 {
     stored.get_u32() ^ crc32c::crc32c_append(crc32c::crc32c_append(salt, summed), body)
 }
 
-/// The position of a byte after the header whose change would explain the wrong checksum of `group`.
+/// The position of a byte after the header whose change would explain the wrong checksum of `group`, if the changed
+/// bits are `plausible`.
 ///
 /// A CRC is linear: one changed byte leaves a difference that, run backwards to that byte, is the change itself. Any
 /// other damage looks like this by chance, with a probability of the group's size divided by 16 MiB.
-fn changed_byte(group: &[u8], salt: u32) -> Option<usize> {
+fn changed_byte(group: &[u8], salt: u32, plausible: fn(u32) -> bool) -> Option<usize> {
     const POLYNOMIAL: u32 = 0x82f6_3b78;
     let one_bit_back = |crc: u32| if crc >> 31 == 1 { (crc ^ POLYNOMIAL) << 1 | 1 } else { crc << 1 };
     let mut difference = checksum_difference(&group[..HEADER_BYTES], &group[HEADER_BYTES..], salt);
     (HEADER_BYTES..group.len()).rev().find(|_| {
         difference = (0..8).fold(difference, |crc, _| one_bit_back(crc));
-        difference <= 0xff
+        difference <= 0xff && plausible(difference)
     })
 }
 

@@ -41,6 +41,7 @@ use super::value_format::{
 use super::volume::BLOCK;
 use super::write::{CORRUPT, StorageFailure};
 use crate::backups;
+use crate::findings::{Finding, Severity};
 use crate::keys::LogNumber;
 use ottla_base::env::Env;
 use ottla_base::sabotage;
@@ -509,12 +510,18 @@ fn replay(
         return Ok(at);
     }
     let Some(last) = last else { return damaged(format!(" is damaged at byte {at}")) };
-    if let Some(later) = file.synced_behind(at, salt)? {
+    let (finding, next) = file.examine(at, true, salt)?;
+    if next.is_some()
+        && let Some(later) = file.synced_behind(at, salt)?
+    {
         return damaged(format!(
             " is damaged at byte {at}. This is not a torn write, because later data (at byte {later}) is intact"
         ));
     }
-    if !file.is_reused() {
+    if let Some(Finding { severity: Severity::Damage, what, .. }) = finding {
+        tracing::error!(file = %name, from = at, reason = what, "truncating the last write in the value log, because \
+            it is probably damaged: its records may have been acknowledged");
+    } else if !file.is_reused() {
         tracing::warn!(file = %name, from = at, to = file.length, "truncating a torn write in the value log (the data \
             files that receive new records)");
     }

@@ -126,3 +126,45 @@ fn without_preallocation_a_file_ends_with_the_block_of_its_last_group() {
     let length = fs::metadata(value_format::path_in(root.path(), 1, VALUES)).unwrap().len();
     assert_eq!(length, log.end().at.next_multiple_of(BLOCK as u64));
 }
+
+#[test]
+fn a_flipped_bit_in_the_last_group_of_a_reused_file_is_damage_and_a_lost_sector_is_not() {
+    let root = tempfile::tempdir().unwrap();
+    let log = open(root.path());
+    (0..20).for_each(|_| _ = log.append(&[Bytes::from(vec![1; 3000])], &[1]));
+    log.want_roll();
+    log.append(&[], &[2]);
+    let first = |suffix| value_format::path_in(root.path(), 1, suffix);
+    fs::rename(first(VALUES), first(value_format::SPARE)).unwrap();
+    log.add_spare(1);
+    log.want_roll();
+    // The last group starts in the first block and ends in the second, which still has old bytes.
+    log.append(&[Bytes::from(vec![3; 3500])], &[3]);
+    let path = value_format::path_in(root.path(), 3, VALUES);
+    let before = fs::read(&path).unwrap();
+    let start = log.end().at as usize;
+    let end = start + log.append(&[Bytes::from(vec![4; 1500])], &[4]) as usize;
+    assert!(log.has_old_bytes() && start < BLOCK && end > BLOCK);
+    drop(log);
+    let after = fs::read(&path).unwrap();
+    let damage_in = |bytes: &[u8]| {
+        fs::write(&path, bytes).unwrap();
+        let found = StoredFile::open(&KernelDisk, root.path(), 3).unwrap().walk(0, true, &mut |_, _| Ok(())).unwrap();
+        found.iter().filter(|finding| finding.severity == Severity::Damage).count()
+    };
+    assert_eq!(damage_in(&after), 0);
+    for bit in (8 * start..8 * (start + HEADER_BYTES)).chain((8 * start..8 * end).step_by(97)).chain([8 * end - 1]) {
+        let mut changed = after.clone();
+        changed[bit / 8] ^= 1 << (bit % 8);
+        assert_eq!(damage_in(&changed), 1, "bit {bit} of the group at byte {start}");
+    }
+    let sectors = start / SECTOR..end.div_ceil(SECTOR);
+    for lost in 1..1 << sectors.len() {
+        let mut torn = after.clone();
+        for (_, sector) in sectors.clone().enumerate().filter(|(bit, _)| lost >> bit & 1 == 1) {
+            let bytes = sector * SECTOR..(sector + 1) * SECTOR;
+            torn[bytes.clone()].copy_from_slice(&before[bytes]);
+        }
+        assert_eq!(damage_in(&torn), 0, "sectors {lost:b} lost");
+    }
+}
