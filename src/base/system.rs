@@ -19,7 +19,8 @@ mod port;
 mod portable;
 
 use std::fs::File;
-use std::io;
+use std::io::{self, Read, Seek, SeekFrom};
+use std::os::unix::fs::FileTypeExt;
 
 use nix::sys::resource::{UsageWho, getrusage};
 use nix::sys::time::TimeValLike;
@@ -45,6 +46,19 @@ pub use port::ReservedPort;
 pub fn allocate(file: &File, bytes: u64) -> io::Result<()> {
     // On macOS rustix makes F_PREALLOCATE of this.
     Ok(rustix::fs::fallocate(file, rustix::fs::FallocateFlags::empty(), 0, bytes)?)
+}
+
+/// Reads up to `length` bytes into the page cache, and returns how many. It moves the position of `file`.
+pub fn load_into_cache(mut file: &File, at: u64, length: usize) -> io::Result<usize> {
+    file.seek(SeekFrom::Start(at))?;
+    let mut bytes = file.take(length as u64);
+    // Linux passes pages to this device without a copy. A regular file of that name must not get them.
+    let null = File::options().write(true).open("/dev/null").ok();
+    let loaded = match null.filter(|null| null.metadata().is_ok_and(|it| it.file_type().is_char_device())) {
+        Some(mut null) => io::copy(&mut bytes, &mut null)?,
+        None => io::copy(&mut bytes, &mut io::sink())?,
+    };
+    Ok(loaded as usize)
 }
 
 /// The user and system CPU time of this process.

@@ -87,11 +87,16 @@ pub(super) struct Appender {
 
 impl Default for Appender {
     fn default() -> Appender {
-        Appender { buffer: Aligned::zeroed(APPENDER_BYTES), at: 0, filled: 0 }
+        Appender::new(APPENDER_BYTES)
     }
 }
 
 impl Appender {
+    /// It writes `bytes` at a time. Only a buffer of the default size grows.
+    pub(super) fn new(bytes: usize) -> Appender {
+        Appender { buffer: Aligned::zeroed(bytes), at: 0, filled: 0 }
+    }
+
     /// Goes to byte `at` of a file. `head` holds the bytes between the start of its block and `at`.
     pub(super) fn seek(&mut self, at: u64, head: &[u8]) {
         (self.at, self.filled) = (at - head.len() as u64, head.len());
@@ -104,7 +109,7 @@ impl Appender {
     }
 
     pub(super) fn put(&mut self, file: &dyn DiskFile, mut bytes: &[u8]) -> io::Result<()> {
-        if self.filled + bytes.len() >= self.buffer.length && self.buffer.length < LARGE_PAGE {
+        if self.filled + bytes.len() >= self.buffer.length && self.buffer.length == APPENDER_BYTES {
             // A huge page is one transfer to the disk, whereas small pages are one segment each: 50% slower.
             let small = std::mem::replace(&mut self.buffer, Aligned::large(LARGE_PAGE));
             self.buffer.as_mut_slice()[..self.filled].copy_from_slice(&small.as_ref()[..self.filled]);

@@ -21,7 +21,7 @@ const LATENCY_SLACK: Duration = Duration::from_millis(1);
 /// A large commit may take as long as its bytes need at this rate.
 const EXPECTED_BYTES_PER_SECOND: f64 = 500.0 * MB;
 /// A disk with this base latency is probably a network volume, where a large operation delays every commit behind it.
-const SLOW_DISK: Duration = Duration::from_micros(700);
+pub(super) const SLOW_DISK: Duration = Duration::from_micros(700);
 /// Producers count as active for this time after a commit.
 const ACTIVE_FOR: Duration = Duration::from_millis(500);
 /// Less I/O than this is not the cause of late commits.
@@ -39,8 +39,9 @@ const LIMIT_MAX: f64 = 2000.0 * MB;
 /// An operation costs at least this many bytes, because volumes also limit the operations per second.
 const OPERATION_BYTES: u64 = 32 << 10;
 const WAIT_MAX: Duration = Duration::from_secs(1);
-/// The size into which operations are split: 2 ms of a volume with 125 MB/s.
-const SLICE_BYTES: usize = 256 << 10;
+/// Background operations are split into this size, so that commits do not queue behind them: 2 ms of a volume with
+/// 125 MB/s. It also stays in the processor's cache, and needs no huge page of the page cache.
+pub(super) const SLICE_BYTES: usize = 256 << 10;
 /// Producers wait for the disk if commits of this size follow each other without a gap.
 const FULL_COMMIT_BYTES: u64 = 256 << 10;
 
@@ -150,7 +151,7 @@ impl IoBudget {
 
     /// Records a commit that appended `bytes` of batches.
     pub(super) fn note_commit(&mut self, now: Instant, bytes: u64, taken: Duration) {
-        let latency = taken.saturating_sub(Duration::from_secs_f64(bytes as f64 / EXPECTED_BYTES_PER_SECOND));
+        let latency = latency_of(bytes, taken);
         let base = self.base_latency().max(self.accepted.map_or(Duration::ZERO, |accepted| accepted.latency));
         let interval = &mut self.interval;
         interval.commits += 1;
@@ -177,13 +178,6 @@ impl IoBudget {
         let turn = self.next_turn[class as usize].clamp(now, now + WAIT_MAX);
         self.next_turn[class as usize] = turn + Duration::from_secs_f64(cost as f64 / rate);
         turn - now
-    }
-
-    /// The size into which large operations are split, so that commits do not queue behind them.
-    pub(super) fn slice_bytes(&self, now: Instant, class: IoClass) -> Option<usize> {
-        // On a quick disk, slices cost more CPU time than they are worth to busy producers.
-        let is_split = self.load.write_rate < HARMLESS_RATE || self.limit.is_some() || self.base_latency() >= SLOW_DISK;
-        (is_split && class != IoClass::Consumer && self.has_producers(now)).then_some(SLICE_BYTES)
     }
 
     pub(super) fn load(&mut self, now: Instant) -> DiskLoad {
@@ -284,6 +278,11 @@ impl IoBudget {
         let raised = (limit + MB) * factor.powf(elapsed.div_duration_f64(INTERVAL));
         (raised < LIMIT_MAX).then_some((raised, lowered))
     }
+}
+
+/// The time of a commit, without what its `bytes` may take.
+pub(super) fn latency_of(bytes: u64, taken: Duration) -> Duration {
+    taken.saturating_sub(Duration::from_secs_f64(bytes as f64 / EXPECTED_BYTES_PER_SECOND))
 }
 
 fn is_late(latency: Duration, base: Duration) -> bool {

@@ -12,8 +12,9 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use super::direct::LARGE_PAGE;
 use super::disk::DiskFile;
-use super::io_budget::{DiskLoad, IoBudget, IoClass, PerClass};
+use super::io_budget::{DiskLoad, IoBudget, IoClass, PerClass, SLICE_BYTES};
 use ottla_base::env::Env;
 
 thread_local! {
@@ -29,7 +30,7 @@ pub(super) struct IoScheduler {
     state: Mutex<(IoBudget, PerClass<Duration>)>,
 }
 
-/// A file whose writes are scheduled.
+/// A file whose writes are scheduled. Each has at most [`SLICE_BYTES`].
 pub(super) struct ScheduledFile {
     pub file: Arc<dyn DiskFile>,
     pub scheduler: Arc<IoScheduler>,
@@ -111,13 +112,13 @@ impl IoScheduler {
 
     /// Returns how many of the `wanted` bytes may be transferred now.
     pub(super) fn wait_for_turn(&self, class: IoClass, wanted: usize) -> usize {
-        let is_urgent = class == IoClass::Reclaim && self.is_short_of_space.load(Ordering::Relaxed);
-        if class == IoClass::Immediate || is_urgent || !self.may_block {
+        if !self.is_limited(class) {
             return wanted;
         }
         let mut state = self.state.lock();
         let now = self.env.now();
-        let bytes = state.0.slice_bytes(now, class).filter(|slice| wanted > slice * 3 / 2).unwrap_or(wanted);
+        let is_split = class != IoClass::Consumer && wanted > SLICE_BYTES * 3 / 2 && state.0.has_producers(now);
+        let bytes = if is_split { SLICE_BYTES } else { wanted };
         let wait = state.0.reserve(now, class, bytes as u64);
         state.1[class as usize] += wait;
         drop(state);
@@ -125,6 +126,11 @@ impl IoScheduler {
             self.env.sleep_blocking(wait);
         }
         bytes
+    }
+
+    fn is_limited(&self, class: IoClass) -> bool {
+        let is_urgent = class == IoClass::Reclaim && self.is_short_of_space.load(Ordering::Relaxed);
+        class != IoClass::Immediate && !is_urgent && self.may_block
     }
 }
 
@@ -134,15 +140,12 @@ impl DiskFile for ScheduledFile {
     }
 
     fn write(&self, bytes: &[u8], at: u64) -> io::Result<()> {
-        let mut write = |part: Range<usize>| {
-            self.file.write(&bytes[part.clone()], at + part.start as u64)?;
-            // Without a sync, the kernel would write the whole file in one burst.
-            if self.scheduler.may_block {
-                self.file.sync()?;
-            }
-            Ok(part.len())
-        };
-        self.scheduler.transfer(self.class, bytes.len(), &mut write).map(drop)
+        self.scheduler.wait_for_turn(self.class, bytes.len());
+        self.file.write(bytes, at)?;
+        // Without a sync, the kernel would write the whole file in one burst.
+        let is_sliced = self.scheduler.is_limited(self.class) && self.scheduler.has_producers();
+        let is_due = is_sliced || (at + bytes.len() as u64).is_multiple_of(LARGE_PAGE as u64);
+        if is_due && self.scheduler.may_block { self.file.sync() } else { Ok(()) }
     }
 
     fn length(&self) -> io::Result<u64> {

@@ -13,6 +13,7 @@ use super::batch_rows::{BatchFrame, BatchId, id_in, log_of_id};
 use super::blocks::SealedBlock;
 use super::direct::Appender;
 use super::disk::DiskFile;
+use super::io_budget::SLICE_BYTES;
 use super::value_format::{FILE_HEADER_BYTES, FileNumber, ValuePlace, file_header};
 use super::verifications::verbatim_summary;
 use super::volume::BLOCK;
@@ -43,7 +44,7 @@ pub(super) struct SealedWriter {
 
 impl SealedWriter {
     pub(super) fn new(number: FileNumber, file: Arc<dyn DiskFile>) -> SealedWriter {
-        let mut appender = Appender::default();
+        let mut appender = Appender::new(SLICE_BYTES);
         appender.seek(FILE_HEADER_BYTES as u64, &file_header(MAGIC, number, 0));
         SealedWriter { number, file, appender, blocks: Vec::new(), sums: Vec::new(), summaries: Vec::new() }
     }

@@ -14,6 +14,7 @@ use super::scheduler::IoScheduler;
 use super::value_format::FileNumber;
 use super::verifications::BlockVerifications;
 use ottla_base::env::SenderThreads;
+use ottla_base::system;
 
 /// What observes and runs the reads of a data directory.
 pub(super) struct ReadWatch {
@@ -46,6 +47,16 @@ impl ReadWatch {
 pub(super) fn is_disk_error(error: &io::Error) -> bool {
     let is_harmless = matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::OutOfMemory) || is_full(error);
     error.raw_os_error().is_some() && !is_harmless
+}
+
+impl WatchedFile {
+    /// Reads `length` bytes into the page cache.
+    pub(super) fn load(&self, at: u64, length: usize) -> io::Result<usize> {
+        let Some(file) = self.file.kernel_file() else { return Ok(length) };
+        self.watch.scheduler.transfer(IoClass::of_thread(), length, &mut |part| {
+            self.watch.run(self.number, || system::load_into_cache(file, at + part.start as u64, part.len()))
+        })
+    }
 }
 
 impl DiskFile for WatchedFile {

@@ -17,6 +17,7 @@ use tokio::time::Instant;
 use super::commit_delay::CommitDelay;
 use super::direct::Appender;
 use super::full::{FULL_DISK_PAUSE, Failure, retry_while_full};
+use super::io_budget::{SLOW_DISK, latency_of};
 use super::lane::Lane;
 use super::memory::MemoryDisk;
 use super::store::{PlacedCommit, Store};
@@ -25,9 +26,8 @@ use ottla_base::env::{Env, run_vital};
 
 /// The most commits that are in flight at once.
 const IN_FLIGHT_MAX: u32 = 5;
-/// Commits overlap while each of the last `TIMED_COMMITS` took at least `SLOW_COMMIT`. A busy machine makes some
-/// commits slow, but only a slow disk makes all of them so.
-const SLOW_COMMIT: Duration = Duration::from_micros(700);
+/// Commits overlap while each of this many had the latency of a slow disk. A busy machine makes some commits slow, but
+/// only a slow disk makes all of them so.
 const TIMED_COMMITS: usize = 16;
 /// Overlapping commits are spread over the time that one takes. They begin at least this far apart, since a network
 /// volume limits the operations per second.
@@ -50,7 +50,7 @@ struct Taking {
 #[derive(Default)]
 struct Finished {
     commits: u64,
-    /// The durations of the last ones.
+    /// The durations of the last ones, as far as they had the latency of a slow disk.
     times: VecDeque<Duration>,
 }
 
@@ -138,7 +138,7 @@ impl LaneThreads {
     fn slow_commit_time(&self) -> Option<Duration> {
         let finished = self.finished.lock();
         let may_overlap = self.store.options.sync && self.store.options.direct && finished.times.len() == TIMED_COMMITS;
-        finished.times.iter().copied().min().filter(|shortest| may_overlap && *shortest >= SLOW_COMMIT)
+        finished.times.iter().copied().min().filter(|_| may_overlap)
     }
 
     fn median_commit_time(&self) -> Duration {
@@ -203,14 +203,13 @@ impl LaneThreads {
         let published =
             written.and_then(|mut commit| self.retry(|| self.store.publish(&mut commit, &mut writes)).map(|()| commit));
         self.lane.commit_times.note(taken);
+        let is_slow = latency_of(writes.iter().map(|write| write.bytes as u64).sum(), taken) >= SLOW_DISK;
         self.lane.finish(writes, published.as_ref().map(drop).map_err(Clone::clone));
         published.into_iter().for_each(|commit| self.store.complete(&commit, taken));
         let mut finished = self.finished.lock();
         finished.commits += 1;
-        if finished.times.len() == TIMED_COMMITS {
-            finished.times.pop_front();
-        }
-        finished.times.push_back(taken);
+        finished.times.push_front(taken);
+        finished.times.truncate(if is_slow { TIMED_COMMITS } else { 0 });
         self.turn_passed.notify_all();
     }
 }

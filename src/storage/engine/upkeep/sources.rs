@@ -1,6 +1,6 @@
 //! The files that the upkeep copies batches from.
 //!
-//! Batches come from memory if copies are held. Otherwise they are read through the page cache, because they are
+//! Batches come from memory if they are held. Otherwise they are read through the page cache, because they are
 //! needed in another order than the file's.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -12,15 +12,18 @@ use crate::engine::disk::{DiskFile, OpenMode};
 use crate::engine::held::HeldFile;
 use crate::engine::io_budget::IoClass;
 use crate::engine::value_format::{FileNumber, ValuePlace};
+use crate::engine::watched_file::WatchedFile;
 use crate::engine::write::StorageFailure;
 
 /// Bytes of a file that are read into the page cache in one step.
-const PREFETCH_BYTES: u64 = 1 << 20;
+const PREFETCH_BYTES: usize = 1 << 20;
+
+type OpenFiles = BTreeMap<FileNumber, Arc<WatchedFile>>;
 
 #[derive(Default)]
 pub(super) struct CopySources {
     pub held: BTreeMap<FileNumber, HeldFile>,
-    files: BTreeMap<FileNumber, Arc<dyn DiskFile>>,
+    files: OpenFiles,
     /// Reads of these files do not reach the disk.
     prefetched: BTreeSet<FileNumber>,
     bytes: Vec<u8>,
@@ -39,8 +42,8 @@ impl CopySources {
         let Ok((length, file)) = open(&mut self.files, work, number).and_then(|file| Ok((file.length()?, file))) else {
             return Ok(true);
         };
-        for at in (0..length).step_by(PREFETCH_BYTES as usize) {
-            let _ = work.class.run(|| file.read_exact(self.buffer(PREFETCH_BYTES.min(length - at)), at));
+        for at in (0..length).step_by(PREFETCH_BYTES) {
+            let _ = work.class.run(|| file.load(at, PREFETCH_BYTES));
             work.end_step().await?;
             if is_abandoned(work) {
                 return Ok(false);
@@ -69,11 +72,6 @@ impl CopySources {
         file.forget_cached().and_then(|()| file.read_exact(bytes, place.at)).map_err(failed)?;
         Ok((bytes, is_sound(bytes)))
     }
-
-    fn buffer(&mut self, length: u64) -> &mut [u8] {
-        self.bytes.resize(self.bytes.len().max(length as usize), 0);
-        &mut self.bytes[..length as usize]
-    }
 }
 
 impl Drop for CopySources {
@@ -83,11 +81,7 @@ impl Drop for CopySources {
     }
 }
 
-fn open(
-    files: &mut BTreeMap<FileNumber, Arc<dyn DiskFile>>,
-    work: &Work<'_>,
-    number: FileNumber,
-) -> io::Result<Arc<dyn DiskFile>> {
+fn open(files: &mut OpenFiles, work: &Work<'_>, number: FileNumber) -> io::Result<Arc<WatchedFile>> {
     if let Some(file) = files.get(&number) {
         return Ok(file.clone());
     }
