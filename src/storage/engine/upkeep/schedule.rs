@@ -164,9 +164,11 @@ impl UpkeepSchedule {
             let earned = (appended - before) / ALLOWANCE_SHARE + (elapsed / 3600.0 * file_bytes as f64) as u64;
             (self.spent, self.load) = (self.spent.saturating_sub(earned), Some((now, appended)));
             let per_delay = ((appended - before) as f64 / elapsed * delay) as u64;
-            let wanted = if per_delay < file_bytes / 8 { 0 } else { per_delay / file_bytes + 2 };
-            ledger.spares_wanted = wanted.min(work.rules.room_bytes / 4 / file_bytes).min(10) as usize;
+            ledger.spares_wanted = if per_delay < file_bytes / 8 { 0 } else { (per_delay / file_bytes + 2) as usize };
         }
+        // A new load needs spares before it has been measured.
+        let wanted = ledger.spares_wanted.max(if work.is_busy() { 2 } else { 0 });
+        ledger.spares_wanted = wanted.min((work.rules.room_bytes / 4 / file_bytes).min(10) as usize);
         // Large commits gain little from a spare, and a start after a crash has to search its old bytes.
         let is_saturated = work.is_saturated();
         if work.rules.is_short_of_space || !work.store.options.preallocate || self.purge.is_some() || is_saturated {
