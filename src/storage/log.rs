@@ -29,7 +29,7 @@ pub use reading::{
 };
 pub(super) use reading::{sound_batch, visit_aborted};
 
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 
 use super::aborted::{AbortedTransaction, AbortedTransactions};
 use super::append_origin::AppendOrigin;
@@ -281,7 +281,7 @@ impl PartitionLog {
             end if sabotage::on(sabotage::OffsetReused) && end % 7 == 3 => end - 1,
             end => end,
         };
-        let stamped = ottla_records::stamp(self.home.tail.unshared(batch), base_offset, epoch, checked.timestamps);
+        let stamped = ottla_records::stamp(self.unshared(batch, key.as_ref()), base_offset, epoch, checked.timestamps);
         let header = BatchHeader::parse(&stamped).expect("a checked batch has a header");
         let mut write = Write::new();
         if self.epochs.assign(epoch, base_offset) {
@@ -298,6 +298,12 @@ impl PartitionLog {
             Timestamps::Keep | Timestamps::Created { .. } => ottla_records::NO_TIMESTAMP,
         };
         Ok(Appended { base_offset, end_offset: header.next_offset(), append_time_ms, duplicate: false, epoch })
+    }
+
+    /// The one copy of a batch that is committed, cached and sealed. With a `key` only its envelope is sealed, so it
+    /// must not fill a buffer that other batches keep alive until then.
+    fn unshared(&self, batch: Bytes, key: Option<&DataKey>) -> BytesMut {
+        if key.is_some() { batch.into() } else { self.home.tail.unshared(batch) }
     }
 
     /// Updates the producer state, and the index of aborted transactions, for a batch.

@@ -151,11 +151,9 @@ pub(super) fn read_exact(file: &dyn DiskFile, at: u64, length: usize) -> io::Res
     Ok(Bytes::from_owner(buffer).slice(before..end))
 }
 
-/// A pool of buffers of one size. A buffer returns to it when its last reader is done, so resident memory is reused.
-pub(super) struct Pool {
-    length: usize,
-    kept: Mutex<Vec<Aligned>>,
-}
+/// A pool of large pages. A buffer returns to it when its last reader is done, so resident memory is reused.
+#[derive(Default)]
+pub(super) struct Pool(Mutex<Vec<Aligned>>);
 
 /// A buffer that returns to its pool when it is dropped.
 pub(super) struct Pooled {
@@ -164,36 +162,17 @@ pub(super) struct Pooled {
 }
 
 impl Pool {
-    /// Buffers of `length` bytes.
-    pub(super) fn new(length: usize) -> Arc<Pool> {
-        Arc::new(Pool { length, kept: Mutex::new(Vec::new()) })
-    }
-
-    /// A buffer, which may still hold old contents.
-    pub(super) fn take(&self) -> Aligned {
-        let new = || if self.length < LARGE_PAGE { Aligned::zeroed(self.length) } else { Aligned::large(self.length) };
-        self.kept.lock().pop().unwrap_or_else(new)
-    }
-
-    /// As [`Pool::take`], unless `count_max` buffers are in use.
+    /// A buffer, which may still hold old contents, unless `count_max` are in use.
     pub(super) fn try_take(self: &Arc<Pool>, count_max: usize) -> Option<Pooled> {
+        // Each buffer in use holds one reference to the pool, as does the pool's single owner.
         let pool = self.clone();
-        (self.shared() <= count_max).then(|| Pooled { buffer: Some(self.take()), pool })
+        let take = || self.0.lock().pop().unwrap_or_else(|| Aligned::large(LARGE_PAGE));
+        (Arc::strong_count(self) - 1 <= count_max).then(|| Pooled { buffer: Some(take()), pool })
     }
 
     /// Frees the buffers that are not in use.
     pub(super) fn clear(&self) {
-        self.kept.lock().clear();
-    }
-
-    /// The number of buffers in use. Each holds one reference to the pool, as does the pool's single owner.
-    pub(super) fn shared(self: &Arc<Pool>) -> usize {
-        Arc::strong_count(self) - 1
-    }
-
-    /// Wraps `buffer` in `Bytes`. It returns to the pool when they are dropped.
-    pub(super) fn share(self: &Arc<Pool>, buffer: Aligned) -> Bytes {
-        Bytes::from_owner(Pooled { buffer: Some(buffer), pool: self.clone() })
+        self.0.lock().clear();
     }
 }
 
@@ -211,7 +190,7 @@ impl AsRef<[u8]> for Pooled {
 
 impl Drop for Pooled {
     fn drop(&mut self) {
-        self.pool.kept.lock().extend(self.buffer.take());
+        self.pool.0.lock().extend(self.buffer.take());
     }
 }
 
@@ -237,12 +216,13 @@ mod tests {
 
     #[test]
     fn a_buffer_comes_back_when_its_last_bytes_are_dropped() {
-        let pool = Pool::new(2 * BLOCK);
-        let shared = pool.share(pool.take());
+        let pool = Arc::<Pool>::default();
+        let shared = Bytes::from_owner(pool.try_take(1).unwrap());
+        assert!(pool.try_take(1).is_none());
         let part = shared.slice(1..2);
         drop(shared);
-        assert_eq!(pool.kept.lock().len(), 0);
+        assert_eq!(pool.0.lock().len(), 0);
         drop(part);
-        assert_eq!(pool.kept.lock().len(), 1);
+        assert_eq!(pool.0.lock().len(), 1);
     }
 }

@@ -44,12 +44,7 @@ pub(super) struct DirectReads {
 impl DirectReads {
     pub(super) fn new(env: &Env) -> DirectReads {
         let buffers_max = 2 + sorting_bytes(&env.memory().shares()) / 3 / LARGE_PAGE;
-        DirectReads {
-            buffers: Pool::new(LARGE_PAGE),
-            buffers_max,
-            read_once: Mutex::default(),
-            ahead: Mutex::default(),
-        }
+        DirectReads { buffers: Arc::default(), buffers_max, read_once: Mutex::default(), ahead: Mutex::default() }
     }
 
     /// The unverified bytes of the `wanted` blocks, unless they are for the page cache. Starts on the `next`. Blocking.

@@ -248,12 +248,12 @@ impl Store {
     }
 
     /// Tells the scheduler of a commit that was acknowledged after `taken`, and keeps its batches for sealing.
-    pub(super) fn complete(&self, commit: &PlacedCommit, taken: Duration) {
+    pub(super) fn complete(&self, commit: PlacedCommit, taken: Duration) {
         let PlacedCommit { group, is_appends, .. } = commit;
-        if *is_appends && group.values_bytes > 0 {
+        if is_appends && group.values_bytes > 0 {
             self.files.scheduler().note_commit(group.values_bytes, taken);
         }
-        if self.held.hold(group.position, &group.values) {
+        if self.held.hold(group.position, group.values, is_appends) {
             self.values.want_roll();
         }
         // A file counts as closed once the next one has a commit.

@@ -80,6 +80,12 @@ pub(super) fn start_thread(env: &Env, lane: Arc<Lane>, store: Arc<Store>) -> std
     })
 }
 
+fn prepare_next(lane: &Lane, store: &Store) {
+    if lane.failure().is_none() {
+        store.prepare_next(lane.queued_bytes() == 0).unwrap_or_else(|failure| lane.fail_with(failure));
+    }
+}
+
 fn finish(lane: &Lane, store: &Store) {
     if lane.failure().is_none()
         && let Err(failure) = store.finish()
@@ -126,10 +132,7 @@ impl LaneThreads {
             if let Some(taking) = &mut kept {
                 taking.delay.committed(count, self.lane.queued_writes(), taken);
             }
-            if self.lane.failure().is_none() {
-                let prepared = self.store.prepare_next(self.lane.queued_bytes() == 0);
-                prepared.unwrap_or_else(|failure| self.lane.fail_with(failure));
-            }
+            prepare_next(&self.lane, &self.store);
         }
     }
 
@@ -205,7 +208,7 @@ impl LaneThreads {
         self.lane.commit_times.note(taken);
         let is_slow = latency_of(writes.iter().map(|write| write.bytes as u64).sum(), taken) >= SLOW_DISK;
         self.lane.finish(writes, published.as_ref().map(drop).map_err(Clone::clone));
-        published.into_iter().for_each(|commit| self.store.complete(&commit, taken));
+        published.into_iter().for_each(|commit| self.store.complete(commit, taken));
         let mut finished = self.finished.lock();
         finished.commits += 1;
         finished.times.push_front(taken);
@@ -231,14 +234,12 @@ impl LaneTask {
             let mut outcome = self.write(&mut taken, &mut placed, &mut appender).await;
             let mut placed = placed.into_iter();
             for mut writes in taken {
-                if let (Ok(()), Some(mut commit)) = (&outcome, placed.next()) {
-                    outcome = self.complete(&mut commit, &mut writes).await;
+                if let (Ok(()), Some(commit)) = (&outcome, placed.next()) {
+                    outcome = self.complete(commit, &mut writes).await;
                 }
                 self.lane.finish(writes, outcome.clone());
             }
-            if outcome.is_ok() && self.lane.queued_bytes() == 0 {
-                self.store.values.preallocate().unwrap_or_else(|failure| self.lane.fail_with(failure.into()));
-            }
+            prepare_next(&self.lane, &self.store);
         }
         finish(&self.lane, &self.store);
         self.lane.end();
@@ -270,12 +271,12 @@ impl LaneTask {
         Ok(())
     }
 
-    async fn complete(&self, commit: &mut PlacedCommit, writes: &mut [Write]) -> Result<(), StorageFailure> {
+    async fn complete(&self, mut commit: PlacedCommit, writes: &mut [Write]) -> Result<(), StorageFailure> {
         if self.store.options.sync {
             self.disk.pause(&self.env).await;
         }
-        self.store.sync(commit)?;
-        self.retry(|| self.store.publish(commit, writes)).await?;
+        self.store.sync(&commit)?;
+        self.retry(|| self.store.publish(&mut commit, writes)).await?;
         self.store.complete(commit, Duration::ZERO);
         Ok(())
     }

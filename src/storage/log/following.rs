@@ -146,15 +146,17 @@ impl PartitionLog {
         self.home.check_space(AppendOrigin::Replication).map_err(FollowerRefused::Storage)?;
         let key = self.wanted_key().map_err(FollowerRefused::Storage)?;
         let (mut write, mut producers, mut epochs_changed) = (Write::new(), BTreeSet::new(), false);
-        for (header, batch, marker) in batches.0 {
+        for (header, batch, marker) in &batches.0 {
+            // A slice would keep the whole response in memory, with the batches of other directories.
+            let batch = self.unshared(batch.clone(), key.as_ref()).freeze();
             if header.base_offset > self.state.log_end && !self.compacted {
                 // The gap is the work of a compaction elsewhere, and no damage.
                 self.put_cleaned(&mut write);
             }
             epochs_changed |= self.epochs.assign(header.leader_epoch, header.base_offset.max(self.state.log_start));
-            self.put_batch(&header, (batch, key.as_ref()), (now_ms, chunk_ms_max), &mut write);
+            self.put_batch(header, (batch, key.as_ref()), (now_ms, chunk_ms_max), &mut write);
             if !sabotage::on(sabotage::ProducersNotFollowed) {
-                self.note_producer(&header, marker, now_ms, &mut write);
+                self.note_producer(header, *marker, now_ms, &mut write);
             }
             if header.has_producer() {
                 producers.insert(header.producer_id);

@@ -7,6 +7,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 use std::sync::atomic::Ordering;
 
+use bytes::Bytes;
+
 use super::in_place::InPlaceFiles;
 use super::output::{SealedOutput, in_order};
 use super::placement::{FilePlacement, Placing, StayReason, busy_shares, is_most};
@@ -296,20 +298,19 @@ fn copy(
             Some((batch, from..*at))
         })
     };
-    let push = |output: &mut SealedOutput, bytes: &[u8]| {
-        let pushed = parts().try_for_each(|(batch, range)| output.push_row(work, batch, &bytes[range]));
-        pushed.map_err(io_failed("write a data file"))
-    };
+    let failed = io_failed("write a data file");
     let place = match &run[0].row {
-        BatchRow::Inline(batch) => return push(output, batch),
+        BatchRow::Inline(batch) => return output.push_row(work, &run[0], batch).map_err(failed),
         BatchRow::At(first, _) => ValuePlace { length: run.iter().map(|it| it.row.bytes() as u32).sum(), ..*first },
     };
     // Held batches have never left the memory, so their CRCs are not computed again.
-    let has_frames = |bytes: &[u8]| {
-        parts().all(|(it, range)| it.row.frame().is_some_and(|own| BatchFrame::of(it.id, &bytes[range]) == Some(own)))
+    let held = sources.held.get(&place.file).and_then(|held| held.starting_at(place.at).get(..run.len()));
+    let is_same = |(it, (at, bytes)): (&Sealable, &(u64, Bytes))| {
+        let place = ValuePlace { at: *at, length: bytes.len() as u32, ..place };
+        it.row.place() == Some(place) && it.row.frame().is_some_and(|own| BatchFrame::of(it.id, bytes) == Some(own))
     };
-    if let Some(bytes) = sources.held.get(&place.file).and_then(|held| held.read(place)).filter(|it| has_frames(it)) {
-        return push(output, &bytes);
+    if let Some(held) = held.filter(|held| run.iter().zip(*held).all(is_same)) {
+        return run.iter().zip(held).try_for_each(|(it, (_, bytes))| output.push_row(work, it, bytes)).map_err(failed);
     }
     let is_sound = |bytes: &[u8]| parts().all(|(it, range)| is_sound_batch(it.id, it.row.frame(), &bytes[range]));
     let (bytes, is_sound) = sources.read(work, place, &is_sound).inspect_err(|failure| {
@@ -317,5 +318,5 @@ fn copy(
         work.store.files.damage().report(place.file, &failure.0);
     })?;
     output.has_damage |= !is_sound;
-    push(output, bytes)
+    parts().try_for_each(|(batch, range)| output.push_row(work, batch, &bytes[range])).map_err(failed)
 }

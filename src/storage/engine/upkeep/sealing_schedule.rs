@@ -22,7 +22,7 @@ use crate::engine::write::StorageFailure;
 
 /// Looking for deleted batches among the unsealed ones takes at most one part in this many of the time.
 const SURVEY_SHARE: u32 = 50;
-/// Copies are dropped if their file has not filled in this time.
+/// Held batches are dropped if their file has not filled in this time.
 const HELD_TIME_MAX: Duration = Duration::from_secs(60);
 /// A window that is read back is just large enough to give each log a run of this size, but has at least the second.
 const READ_BACK_RUN_BYTES: u64 = 2 << 20;
@@ -101,9 +101,6 @@ impl SealingSchedule {
             false => HoldLimits::default(),
         };
         store.held.set_limits(limits);
-        if is_saturated || !is_busy {
-            store.held.free_unused();
-        }
         if store.values.is_saturated.swap(is_saturated, Ordering::Relaxed) && !is_saturated && is_busy && holds {
             // The next attempt to sort needs a file that is held from its start.
             store.held.set_skipped(Default::default());

@@ -305,9 +305,10 @@ fn has_spare(disk: &MemoryDisk) -> bool {
 async fn with_planted_spare() -> (Rig, MemoryDisk) {
     let (rig, disk) = with_spares().await;
     // The value lies far behind the start of its file, where a reuse overwrites it late.
-    rig.trickle(2..22, 0..25, 900).await;
+    rig.trickle(2..22, 0..26, 900).await;
+    assert!(rig.engine.0.store.values.end().at > 16 << 10);
     plant(&rig).await;
-    for base in (25..100).take_while(|_| !has_spare(&disk)) {
+    for base in (26..100).take_while(|_| !has_spare(&disk)) {
         rig.append(2..22, base..base + 1, 900).await;
         rig.wait(1).await;
     }
