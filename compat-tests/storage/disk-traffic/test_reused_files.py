@@ -1,0 +1,71 @@
+"""A steady load overwrites dead value files, and is written once if sorting would gain nothing."""
+
+import struct
+from pathlib import Path
+
+import pytest
+from traffic import MIB, create, produce, running
+
+from bench import replay
+from harness.gauges import io_of
+
+REUSED, GROUP = b"OVR3", b"OVG2"
+FILE_HEADER_BYTES = 16
+# Magic, flags, position, unsynced bytes, bytes of values and of rows, checksum.
+GROUP_HEADER = struct.Struct(">4sBQIIII")
+PADDED, BLOCK = 4, 4096
+DAMAGED = "truncating the last write in the value log, because it is probably damaged"
+
+
+def last_group(content: bytes) -> range:
+    """The bytes of the last write group. The old groups behind it begin elsewhere."""
+    found = range(0)
+    at = FILE_HEADER_BYTES
+    while True:
+        magic, flags, position, _, values, rows, _ = GROUP_HEADER.unpack_from(content, at)
+        if (magic, position) != (GROUP, at):
+            return found
+        found = range(at, at + GROUP_HEADER.size + values + rows)
+        at = -(-found.stop // BLOCK) * BLOCK if flags & PADDED else found.stop
+
+
+@pytest.mark.parametrize("is_flipped", [False, True], ids=["intact", "flipped"])
+def test_startup_tells_a_flipped_bit_from_old_bytes(tmp_path: Path, is_flipped: bool) -> None:
+    with running(tmp_path, {}) as cluster:
+        node = cluster.entry
+        create(node, "steady", 12)
+        for _ in range(30):
+            produce(node, "steady", 12, 20, 1)
+            newest = max((node.data / "records" / "values").glob("*.values"))
+            content = newest.read_bytes()
+            if content.startswith(REUSED) and (group := last_group(content)) and len(content) > group.stop + MIB:
+                break
+        else:
+            pytest.fail("no file was reused")
+        node.kill()
+        group = last_group(newest.read_bytes())
+        with newest.open("r+b") as file:
+            file.seek(group[len(group) // 2])
+            byte = file.read(1)[0]
+            file.seek(-1, 1)
+            file.write(bytes([byte ^ is_flipped]))
+        node.start()
+        assert (DAMAGED in node.log.read_text()) == is_flipped
+
+
+def test_consumed_batches_are_written_once_while_retention_deletes(tmp_path: Path) -> None:
+    with running(tmp_path, {"log.retention.check.interval.ms": "1000"}) as cluster:
+        node = cluster.entry
+        create(node, "consumed", 12, {"retention.bytes": str(32 * MIB)})
+        with replay.start(node, "consumed", "tail", {"partitions": 12, "seconds": 120}) as consumer:
+            try:
+                replay.await_ready(consumer)
+                produce(node, "consumed", 12, 40, 20)
+                before = io_of(node)
+                produced = produce(node, "consumed", 12, 40, 20)["bytes"]
+                assert consumer.poll() is None
+            finally:
+                consumer.kill()
+        traffic = sum(io_of(node)[name] - before[name] for name in ("read_bytes", "write_bytes"))
+        print(f"{traffic / produced:.2f} bytes per byte")
+        assert traffic <= 1.4 * produced
