@@ -25,10 +25,15 @@ class Volume:
 
     def attach(self, broker: Broker) -> None:
         """Takes effect with the broker's next start."""
-        broker.work.mkdir(parents=True, exist_ok=True)
-        library = broker.work / "volume.so"
-        if not library.exists():
-            command = ["cc", "-O2", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", str(library), str(SOURCE)]
-            subprocess.run(command, check=True, timeout=COMPILE_LIMIT_S)
-        model = f"{self.bytes_per_s} {self.operations_per_s} {self.latency_us}"
-        broker.env.update({"LD_PRELOAD": str(library), "VOLUME_MODEL": model})
+        preload(broker, SOURCE)
+        broker.env["VOLUME_MODEL"] = f"{self.bytes_per_s} {self.operations_per_s} {self.latency_us}"
+
+
+def preload(broker: Broker, source: Path) -> None:
+    """Compiles a library, which the broker loads at its next start."""
+    broker.work.mkdir(parents=True, exist_ok=True)
+    library = broker.work / source.with_suffix(".so").name
+    if not library.exists():
+        command = ["cc", "-O2", "-Wall", "-Wextra", "-Werror", "-shared", "-fPIC", "-o", str(library), str(source)]
+        subprocess.run(command, check=True, timeout=COMPILE_LIMIT_S)
+    broker.env["LD_PRELOAD"] = str(library)

@@ -7,6 +7,7 @@ loopback address than it goes to: a client that knocks while nobody listens can 
 import socket
 import struct
 import time
+from collections.abc import Sequence
 from dataclasses import dataclass
 from typing import Callable
 
@@ -41,7 +42,11 @@ class Step:
 
 def produce(topic, now_ms, partitions=(0,)):
     """One record of 100 bytes to each of these partitions, acks=all."""
-    records = batch(b"x" * 100, now_ms)
+    return produce_batch(topic, batch(b"x" * 100, now_ms), partitions)
+
+
+def produce_batch(topic: str, records: bytes, partitions: Sequence[int]) -> Step:
+    """The same batch to each of these partitions, acks=all."""
     body = struct.pack(">hhii", -1, -1, ANSWER_LIMIT_S * 1000, 1) + text(topic)
     body += struct.pack(">i", len(partitions))
     body += b"".join(struct.pack(">ii", partition, len(records)) + records for partition in partitions)
@@ -184,10 +189,13 @@ def text(value):
     return struct.pack(">h", len(data)) + data
 
 
-def batch(value, now_ms):
-    """A record batch (format 2) of one record without key, producer or compression."""
-    record = b"\0\0\0\x01" + varint(2 * len(value)) + value + b"\0"  # attributes, deltas, no key; value; no headers
-    tail = struct.pack(">hiqqqhii", 0, 0, now_ms, now_ms, -1, -1, -1, 1) + varint(2 * len(record)) + record
+def batch(value, now_ms, count=1):
+    """A record batch (format 2) of `count` equal records without key, producer or compression."""
+    # After the attributes and the deltas: no key, the value, no headers.
+    rest = b"\x01" + varint(2 * len(value)) + value + b"\0"
+    records = [b"\0\0" + varint(2 * delta) + rest for delta in range(count)]
+    tail = struct.pack(">hiqqqhii", 0, count - 1, now_ms, now_ms, -1, -1, -1, count)
+    tail += b"".join(varint(2 * len(record)) + record for record in records)
     body = struct.pack(">ibI", -1, 2, crc32c(tail)) + tail
     return struct.pack(">qi", 0, len(body)) + body
 
