@@ -21,7 +21,7 @@ from bench.load import GB, LEADERS_LIMIT_S, need_room
 from bench.progress import say
 from bench.results import Results
 from bench.settling import has_upkeep_left
-from bench.subject import Contestant
+from bench.subject import Contestant, Subject
 from bench.table import AtLeastKafkas, AtMost, AtMostKafkas, Row
 from harness.broker import Broker, Target
 from harness.stores import Stores
@@ -119,7 +119,8 @@ def add_derived(group: str, results: Results) -> None:
         results.add(f"{group}.excess_ms", "ottla", ours - theirs - floor)
     for measured in ("mb_per_s", "p99_ms", "cpu"):
         if previous := results.median(f"{group}.{measured}", "previous"):
-            results.add(f"{group}.{measured}_factor", "ottla", results.median(f"{group}.{measured}", "ottla") / previous)
+            factor = results.median(f"{group}.{measured}", "ottla") / previous
+            results.add(f"{group}.{measured}_factor", "ottla", factor)
 
 
 @contextmanager
@@ -173,6 +174,7 @@ def play(case: Case, nodes: Sequence[Broker], topics: list[str], stores: Stores)
 def produce(case: Case, nodes: Sequence[Broker], topics: list[str], seconds: int, stores: Stores) -> list[Report]:
     """Writes to all topics at once. Returns the report of each."""
     if case.is_encrypted:
+        assert isinstance(nodes[0], Subject)
         shares = [range(first, case.partitions, case.connections) for first in range(case.connections)]
         return [tls_writer.write(nodes[0].reached_by_tls[1], stores.folder / "ca.pem", topics[0], shares, seconds)]
     shared = {"partitions": case.partitions // len(nodes), "record": RECORD_BYTES, "batch": case.batch_bytes,
