@@ -169,9 +169,7 @@ impl UpkeepSchedule {
         // A new load needs spares before it has been measured.
         let wanted = ledger.spares_wanted.max(if work.is_busy() { 2 } else { 0 });
         ledger.spares_wanted = wanted.min((work.rules.room_bytes / 4 / file_bytes).min(10) as usize);
-        // Large commits gain little from a spare, and a start after a crash has to search its old bytes.
-        let is_saturated = work.is_saturated();
-        if work.rules.is_short_of_space || !work.store.options.preallocate || self.purge.is_some() || is_saturated {
+        if work.rules.is_short_of_space || !work.store.options.preallocate || self.purge.is_some() {
             ledger.spares_wanted = 0;
         }
         while work.store.values.spares() > ledger.spares_wanted
@@ -179,7 +177,7 @@ impl UpkeepSchedule {
         {
             work.store.files.remove_spare(spare).map_err(io_failed("delete a file"))?;
         }
-        if is_saturated || work.has_busy_readers() || self.last_pressure.is_none() {
+        if work.is_saturated() || work.has_busy_readers() || self.last_pressure.is_none() {
             self.last_pressure = Some(now);
         }
         self.postponed.retain(|_, (until_ms, _)| *until_ms > work.env.wall_ms());
