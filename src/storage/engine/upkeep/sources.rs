@@ -18,12 +18,12 @@ use crate::engine::write::StorageFailure;
 /// Bytes of a file that are read into the page cache in one step.
 const PREFETCH_BYTES: usize = 1 << 20;
 
-type OpenFiles = BTreeMap<FileNumber, Arc<WatchedFile>>;
+type SourceHandles = BTreeMap<FileNumber, Arc<WatchedFile>>;
 
 #[derive(Default)]
 pub(super) struct CopySources {
     pub held: BTreeMap<FileNumber, HeldFile>,
-    files: OpenFiles,
+    files: SourceHandles,
     /// Reads of these files do not reach the disk.
     prefetched: BTreeSet<FileNumber>,
     bytes: Vec<u8>,
@@ -81,7 +81,7 @@ impl Drop for CopySources {
     }
 }
 
-fn open(files: &mut OpenFiles, work: &Work<'_>, number: FileNumber) -> io::Result<Arc<WatchedFile>> {
+fn open(files: &mut SourceHandles, work: &Work<'_>, number: FileNumber) -> io::Result<Arc<WatchedFile>> {
     if let Some(file) = files.get(&number) {
         return Ok(file.clone());
     }
