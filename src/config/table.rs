@@ -1509,8 +1509,8 @@ settings! {
         "ottla.log.preallocate" ottla_log_preallocate: bool = "true", Any, ReadOnly, Yes,
             "Whether the broker preallocates file space by writing up to 1 MiB of zeros past the end of the data, so \
              that small writes do not have to extend the file. Preallocation lowers median latency but increases disk \
-             traffic. Disable it on copy-on-write file systems such as ZFS and Btrfs. This setting is unrelated to \
-             log.preallocate.";
+             traffic. The setting also lets the broker overwrite obsolete data files instead of deleting them. Disable \
+             it on copy-on-write file systems such as ZFS and Btrfs. This setting is unrelated to log.preallocate.";
         "ottla.max.decompressed.batch.bytes" ottla_max_decompressed_batch_bytes: i64 = "-1", AtLeast(-1), ClusterWide,
             Yes,
             "The maximum decompressed size of a record batch. With -1, the limit is 100 MiB or 100 times \
@@ -1539,9 +1539,10 @@ settings! {
              these groups as `Group:name`. If not set, clients belong to no groups.";
         "ottla.seal.delay.ms" ottla_seal_delay_ms: i64 = "30000", AtLeast(0), ClusterWide, Yes,
             "The broker first writes batches in arrival order, and later rewrites them grouped by partition. This \
-             setting is the maximum delay before that rewrite. With a value of one minute or less, the rewrite \
-             normally happens earlier, while the batches are still in memory. A larger value keeps more of each \
-             partition's data together, but the broker must read the batches back from disk.";
+             setting is the usual delay before that rewrite, which is postponed on a saturated disk and omitted if it \
+             would gain little. With a value of one minute or less, the rewrite normally happens earlier, while the \
+             batches are still in memory. A larger value keeps more of each partition's data together, but the broker \
+             must read the batches back from disk.";
         "ottla.socket.coalesce.ms" ottla_socket_coalesce_ms: i32 = "3", Between(0, 100), ReadOnly,
             Ignored("Ottla never delays reading from a socket"),
             "How long to delay reading from a producer's socket so that several requests can be read at once.";

@@ -50,7 +50,7 @@ pub(super) struct Placing<'a> {
     pub is_saturated: bool,
     /// Producers are filling the memory for sorting.
     pub is_memory_filling: bool,
-    /// Most of the batches were read at the tail, and expire within `ottla.reclaim.delay.max.ms`.
+    /// Most of the batches were read at the tail, and expire well before `ottla.reclaim.delay.max.ms`.
     pub is_consumed: bool,
 }
 

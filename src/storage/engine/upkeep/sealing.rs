@@ -96,10 +96,10 @@ impl SealingWindow {
             *logs.entry(share.log()).or_default() += share.bytes;
         }
         let window_bytes = logs.values().sum();
-        // Batches that outlive the deadline for reclaiming would be rewritten anyway, and are more often replayed.
+        // Batches that live close to the deadline for reclaiming would be rewritten anyway, and are often replayed.
         let consumed_bytes = |(log, bytes): (&LogNumber, &u64)| {
             let lifetime = lifetimes.get(log)?.at_rate(work.write_rate_of(*bytes, window_bytes));
-            let is_brief = (0..=work.rules.reclaim_delay_max.as_millis() as i64).contains(&lifetime.retention_ms);
+            let is_brief = (0..=work.rules.reclaim_delay_max.as_millis() as i64 / 4 * 3).contains(&lifetime.retention_ms);
             is_brief.then_some(work.store.tail_reads.take(*log, *bytes))
         };
         let placing = Placing {
