@@ -43,14 +43,21 @@ class Load:
 LOADS = [Load("16-kB", 1000, 16384, 1 << 20, 0.4), Load("100-B", 100, 0, 1000, 0.008)]
 
 
+def previous_builds(ours: Contestant) -> list[Contestant]:
+    """The build that OTTLA_OLD_BIN names, with the settings of `ours`. Empty if the variable is not set."""
+    if not (binary := os.environ.get("OTTLA_OLD_BIN")):
+        return []
+    target = Target("ottla", str(Path(binary).resolve()))
+    return [dataclasses.replace(ours, name="previous", title="Previous build", target=target)]
+
+
 def measure(contestants: list[Contestant], options: Namespace, work: Path, results: Results) -> None:
     """`options`: size, rounds. OTTLA_OLD_BIN is the other build."""
-    if not os.environ.get("OTTLA_OLD_BIN"):
+    others = previous_builds(contestants[0])
+    if not others:
         raise RuntimeError("the part `previous` requires OTTLA_OLD_BIN, the binary to compare with")
-    target = Target("ottla", str(Path(os.environ["OTTLA_OLD_BIN"]).resolve()))
-    other = dataclasses.replace(contestants[0], name="previous", title="Previous build", target=target)
     for number in range(options.rounds):
-        order = [contestants[0], other][::-1 if number % 2 else 1]
+        order = [contestants[0], *others][::-1 if number % 2 else 1]
         figures = play([one.subject(work, "previous") for one in order], options.size)
         say(f"round {number + 1}: {figures}")
         ratios = {name: value / figures["previous"][name] for name, value in figures["ottla"].items()}

@@ -16,10 +16,10 @@ from pathlib import Path
 
 from bench import cold, replay, tls_reader, wire
 from bench.load import GB, LEADERS_LIMIT_S, ROOM, need_room
+from bench.previous import previous_builds
 from bench.results import Results
 from bench.subject import Contestant, Subject
 from bench.table import AtLeastKafkas, AtMostKafkas, Below, Row
-from harness.broker import Target
 from harness.gauges import peak_memory_bytes
 from harness.stores import Stores
 
@@ -80,9 +80,7 @@ class Turn:
 def measure(contestants: list[Contestant], options: Namespace, work: Path, results: Results) -> None:
     """`options`: size (half of a topic), rounds, reads, memory_limit. OTTLA_OLD_BIN adds another build."""
     need_room(work, ROOM * 2 * options.size * (len(contestants) + 1))
-    if old := os.environ.get("OTTLA_OLD_BIN"):
-        target = Target("ottla", str(Path(old).resolve()))
-        contestants = [*contestants, dataclasses.replace(contestants[0], name="previous", target=target)]
+    contestants = [*contestants, *previous_builds(contestants[0])]
     stores = Stores(work / "stores")
     for name, play in LOADS.items():
         if name not in options.reads:

@@ -18,12 +18,13 @@ from pathlib import Path
 
 from bench import cluster, replay, tls_writer, wire
 from bench.load import GB, LEADERS_LIMIT_S, need_room
+from bench.previous import previous_builds
 from bench.progress import say
 from bench.results import Results
 from bench.settling import has_upkeep_left
 from bench.subject import Contestant, Subject
 from bench.table import AtLeastKafkas, AtMost, AtMostKafkas, Row
-from harness.broker import Broker, Target
+from harness.broker import Broker
 from harness.stores import Stores
 
 ROUND_S, BATCH_BYTES, RECORD_BYTES, BLOCK_BYTES = 4, 16384, 1024, 4096
@@ -67,9 +68,7 @@ CASES = {
 def measure(contestants: list[Contestant], options: Namespace, work: Path, results: Results) -> None:
     """`options`: writes, rounds, warm_ups. OTTLA_OLD_BIN adds another build."""
     need_room(work, 3 * ROUND_S * GB)
-    if old := os.environ.get("OTTLA_OLD_BIN"):
-        target = Target("ottla", str(Path(old).resolve()))
-        contestants = [*contestants, dataclasses.replace(contestants[0], name="previous", target=target)]
+    contestants = [*contestants, *previous_builds(contestants[0])]
     stores = Stores(work / "stores")
     for size in sorted({CASES[name].nodes for name in options.writes}):
         with ExitStack() as running:

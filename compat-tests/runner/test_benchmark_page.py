@@ -4,6 +4,7 @@ import json
 
 import pytest
 from bench.page import publishing, text
+from bench.page.headlines import Headline
 from bench.page.sections import SECTIONS, Line
 
 SAVED: text.Measured = json.loads(publishing.RESULTS.read_text())
@@ -21,6 +22,15 @@ def test_documents_show_the_saved_results() -> None:
 def test_winner(unit: str, ours: list[float], theirs: list[float], winner: str) -> None:
     run = text.Run(arguments="", date="", stolen_percent=0, remarks=[], samples={"m": {"ottla": ours, "kafka": theirs}})
     assert text.better(Line("m", "", unit), run, "Kafka") == winner
+
+
+def test_a_row_that_kafka_wins_has_a_reason_in_readme() -> None:
+    run = SAVED["runs"]["start"] | {"samples": {"idle_mb": {"ottla": [2.0], "kafka": [1.0]}}}
+    lost = SAVED | {"runs": {"start": run}}
+    cells = text.headline_cells(Headline("start", "idle_mb", "Memory", "a cache"), lost)
+    assert cells == ["Memory", "2.00 MB", "1.00 MB", "–", "Kafka: a cache"]
+    with pytest.raises(RuntimeError, match="Kafka wins the row `Memory`"):
+        text.headline_cells(Headline("start", "idle_mb", "Memory"), lost)
 
 
 def test_a_saturated_broker_loses() -> None:

@@ -5,12 +5,11 @@ from dataclasses import dataclass
 
 @dataclass(frozen=True)
 class Line:
-    """A row of a table. `headline` is its title in README, if README repeats it."""
+    """A row of a table."""
 
     measure: str
     title: str
     unit: str = ""
-    headline: str = ""
 
     @property
     def is_higher_better(self) -> bool:
@@ -31,26 +30,28 @@ class Section:
     offered_mb_per_s: int = 0
 
 
-def _sustained(group: str, load: str, headlines: str) -> list[Line]:
-    """`headlines` names the measures that README repeats."""
+def _sustained(group: str) -> list[Line]:
     rows = [("mb_per_s", "throughput", "MB/s"), ("p50_ms", "median produce latency", "ms"),
             ("p99_ms", "p99 produce latency", "ms"), ("cpu", "CPU time per GB", "s"),
             ("memory_mb", "peak resident memory per node", "MB"),
             ("traffic", "bytes of disk I/O per byte and replica", "")]
-    return [Line(f"{group}.{name}", title if name == "p99_ms" else title[0].upper() + title[1:], unit,
-                 f"{load}: {title}" if name in headlines.split() else "") for name, title, unit in rows]
+    return [Line(f"{group}.{name}", title if name == "p99_ms" else title[0].upper() + title[1:], unit)
+            for name, title, unit in rows]
 
 
-def _load(workload: str, client: str, headlines: str = "") -> list[Line]:
-    """`headlines` names the directions whose throughput README repeats."""
+def _writes(case: str, title: str) -> list[Line]:
+    return [Line(f"writes.{case}.mb_per_s", f"{title}: throughput", "MB/s"),
+            Line(f"writes.{case}.cpu", f"{title}: broker CPU time per GB", "s")]
+
+
+def _load(workload: str, client: str) -> list[Line]:
     return [line for verb in ("produce", "consume") for line in (
-        Line(f"{workload}.{verb}_mb_per_s", f"{client}: {verb} throughput", "MB/s",
-             f"{client}: maximum {verb} throughput" if verb in headlines.split() else ""),
+        Line(f"{workload}.{verb}_mb_per_s", f"{client}: {verb} throughput", "MB/s"),
         Line(f"{workload}.{verb}_cpu", f"{client}: broker CPU time per GB {verb}d", "s"))]
 
 
-def _reads(case: str, title: str, headline: str = "") -> list[Line]:
-    return [Line(f"reads.{case}.mb_per_s", f"{title}: throughput", "MB/s", headline),
+def _reads(case: str, title: str) -> list[Line]:
+    return [Line(f"reads.{case}.mb_per_s", f"{title}: throughput", "MB/s"),
             Line(f"reads.{case}.cpu", f"{title}: broker CPU time per GB", "s")]
 
 
@@ -58,9 +59,23 @@ SECTIONS = [
     Section("start", "Startup and idle memory", "start", """
         Startup is measured from the launch of the process until the first successful produce request. Kafka's data
         directory is formatted beforehand. Most of Ottla's idle memory is the binary itself, mapped into memory.""", [
-        Line("start_ms", "Startup with one existing topic", "ms", "Startup, until a produce request succeeds"),
+        Line("start_ms", "Startup with one existing topic", "ms"),
         Line("first_start_ms", "First startup, without a data directory", "ms"),
-        Line("idle_mb", "Idle resident memory", "MB", "Idle memory")]),
+        Line("idle_mb", "Idle resident memory", "MB")]),
+    Section("writes", "Producers",
+            "writes --both-kafkas --writes few many tls single replicated --rounds 5 --warm-ups 4", """
+        A minimal client sends pre-encoded 16 KB batches as fast as possible, with five requests in flight per
+        connection. A round lasts four seconds and writes new topics, which nobody reads. The brokers take turns, and
+        five rounds follow Kafka's warm-up. The three replicas share the machine's cores and its disk.
+
+        Ottla's CPU time includes [sealing](reference/glossary.md), which sorts the batches by partition when the burst
+        has ended.""", [
+        *_writes("few", "4 connections, 16 partitions"), *_writes("many", "64 connections, 500 partitions"),
+        *_writes("tls", "TLS, 4 connections, 16 partitions"), *_writes("replicated", "Three replicas, 8 connections"),
+        Line("writes.single.p50_ms", "1,000 requests of 1 KB a second: median latency", "ms"),
+        Line("writes.single.p99_ms", "1,000 requests of 1 KB a second: p99 latency", "ms"),
+        Line("writes.single.cpu", "1,000 requests of 1 KB a second: broker CPU time per GB", "s"),
+        Line("writes.single.floor_ms", "A synced overwrite of 4 KiB without a broker: median latency", "ms")]),
     Section("one-node", "One node", "sustained --both-kafkas --sweep --retention 12G --duration 60", """
         Twelve connections send 16 KB batches to 12 partitions at 40 MB/s, while a consumer reads at the log end. The
         client sends pre-encoded requests without idempotence, with up to 16 in flight per connection; the Java client
@@ -69,9 +84,14 @@ SECTIONS = [
 
         The node retains 12 GB, in segments of 125 MB, and checks retention every 5 seconds. That limit is not reached
         before the sweep. Ottla alone is killed and restarted five times before the sweep.""",
-            [*_sustained("sustained-1-12", "One node at 40 MB/s", "p50_ms cpu traffic"),
+            [*_sustained("sustained-1-12"),
              Line("sustained-1-12.restart_s", "Restart after `kill -9`, until a produce request succeeds", "s")],
             sweep="sustained-1-12", offered_mb_per_s=40),
+    Section("retention", "One node, while retention deletes",
+            "sustained --both-kafkas --retention 1G --duration 60", """
+        The same workload runs with a retention of 1 GB, which is reached during the warm-up. Ottla then overwrites the
+        files that retention has freed, and does not sort batches that the consumer has already read.""",
+            _sustained("sustained-1-12")),
     Section("three-nodes", "Three nodes",
             "sustained --sweep --nodes 3 --rate 16M --retention 4G --warm-up 180 --duration 60", """
         The same workload runs at 16 MB/s with three replicas and `acks=all`. The warm-up takes three minutes, because
@@ -81,19 +101,16 @@ SECTIONS = [
         The three nodes share the machine's cores and its disk. A broker that needs more CPU time saturates the machine
         sooner, which then dominates its latency. This benchmark therefore says little about three separate
         machines.""",
-            _sustained("sustained-3-12", "Three nodes at 16 MB/s", "cpu"),
+            _sustained("sustained-3-12"),
             sweep="sustained-3-12", offered_mb_per_s=16),
-    Section("load", "Maximum throughput", "load --workload 1KiB raw-16 small --size 500M", """
+    Section("load", "Java tools and single records", "load --workload 1KiB small --size 500M", """
         Records of 1 KiB are produced to one node as fast as possible, and are then consumed from the beginning. Three
         rounds are measured after three warm-up rounds. The Java tools are `kafka-producer-perf-test` and
-        `kafka-consumer-perf-test`, with 6 partitions; they use most of the machine's CPU time themselves. The minimal
-        client sends pre-encoded 16 KB batches to 16 partitions, over four connections with five requests in flight
-        each; more connections can reach a higher rate. In the last workload, each of 64 producers sends one record and
-        waits for the response.
+        `kafka-consumer-perf-test`, with 6 partitions; they use most of the machine's CPU time themselves. In the second
+        workload, each of 64 producers sends one record and waits for the response.
 
-        Ottla's CPU time for producing includes [sealing](reference/glossary.md), which starts without delay here.""",
-            [*_load("1KiB", "Java tools", "produce"), *_load("raw-16", "Minimal client", "produce consume"),
-             *_load("small", "Single records")]),
+        Ottla's CPU time for producing includes sealing, which starts without delay here.""",
+            [*_load("1KiB", "Java tools"), *_load("small", "Single records")]),
     Section("reads", "Consumers catching up", "reads", """
         Each round writes 2 GB in 16 KB batches, and reads them when the broker is idle again. The single records are
         250 MB, and the TLS topic has 1 GB. A minimal client asks for 1 MiB of each partition, without a fetch session.
@@ -104,10 +121,10 @@ SECTIONS = [
         Ottla verifies what it reads from the device, and Kafka does not. On loopback, Ottla selects the congestion
         control `reno`, and Kafka keeps the host's. That favours Ottla on a host that uses BBR.""", [
         *_reads("once", "4 consumers, 16 partitions"), *_reads("four-times", "The same, read four times at once"),
-        *_reads("many", "500 consumers, 5 of 500 partitions each", "500 consumers catching up: throughput"),
+        *_reads("many", "500 consumers, 5 of 500 partitions each"),
         Line("reads.limited.mb_per_s", "The same with a memory limit of 256 MB: throughput", "MB/s"),
         *_reads("small", "16 consumers, batches of one 200-byte record"),
-        *_reads("cold", "Cold, 4 consumers, 16 partitions", "Reading with an empty page cache: throughput"),
+        *_reads("cold", "Cold, 4 consumers, 16 partitions"),
         *_reads("beside", "Cold, one of 500 partitions at a time, beside producers at 20 MB/s"),
         Line("reads.beside.reading_cpu", "The same without the producers' estimated share", "s"),
         *_reads("tls", "TLS, 16 partitions, read twice at once")]),
@@ -119,8 +136,7 @@ SECTIONS = [
         syncs before it acknowledges can therefore accept at most 80 KiB per fsync and partition from that producer. For
         higher throughput, configure the topic to
         [acknowledge writes before the fsync](operate/operations.md#acknowledge-from-memory).""", [
-        Line("syncs.java-1.mb_per_s", "Java producer, 1 partition", "MB/s",
-             "Java producer, one partition, 2 ms added to each fsync"),
+        Line("syncs.java-1.mb_per_s", "Java producer, 1 partition", "MB/s"),
         Line("syncs.java-6.mb_per_s", "Java producer, 6 partitions", "MB/s"),
         Line("syncs.1-at-1000.sync_ms", "Mean duration of an fsync", "ms"),
         Line("syncs.1-at-1000.mean_ms", "Mean latency at 1,000 requests per second, one node", "ms"),

@@ -10,6 +10,7 @@ from collections import Counter
 from string import Template
 from typing import TypedDict
 
+from bench.page.headlines import HEADLINES, Headline
 from bench.page.sections import SECTIONS, Line, Section
 from bench.sustained import SATURATED_BELOW, STEP_S
 
@@ -20,7 +21,7 @@ TIE_BELOW = 1.05
 BACKLOG_MS = 100
 OVERLAP = ", but the ranges overlap"
 BROKERS = {"ottla": "Ottla", "kafka": "Kafka", "kafka-sync": "Kafka with fsync"}
-HEADLINES = "| | Ottla | Kafka | Better |\n|---|---|---|---|\n"
+README_HEAD = "| | Ottla | Kafka | Kafka with fsync | Better |\n|---|---|---|---|---|\n"
 
 
 class Run(TypedDict):
@@ -58,17 +59,26 @@ def page(template: str, measured: Measured) -> str:
 
 def readme(text: str, measured: Measured) -> str:
     """README with a current table of results."""
-    rows = []
-    for section in SECTIONS:
-        run = run_of(section, measured)
-        for line in (line for line in section.lines if line.headline):
-            values = [f"{figure(statistics.median(run['samples'][line.measure][name]))} {line.unit}".strip()
-                      for name in ("ottla", "kafka")]
-            rows.append(f"| {' | '.join([line.headline, *values, better(line, run, section.peer)])} |\n")
-    before, found, rest = text.partition(HEADLINES)
+    before, found, rest = text.partition(README_HEAD)
     if not found:
-        raise RuntimeError(f"README.md has no table that starts with {HEADLINES.splitlines()[0]}")
-    return before + HEADLINES + "".join(rows) + re.sub(r"\A(\|.*\n)*", "", rest)
+        raise RuntimeError(f"README.md has no table that starts with {README_HEAD.splitlines()[0]}")
+    rows = "".join(f"| {' | '.join(headline_cells(headline, measured))} |\n" for headline in HEADLINES)
+    return before + README_HEAD + rows + re.sub(r"\A(\|.*\n)*", "", rest)
+
+
+def headline_cells(headline: Headline, measured: Measured) -> list[str]:
+    section = next(section for section in SECTIONS if section.name == headline.section)
+    line = next(line for line in section.lines if line.measure == headline.measure)
+    run = run_of(section, measured)
+    samples = run["samples"][line.measure]
+    values = [f"{figure(statistics.median(samples[name]))} {line.unit}".strip() if name in samples else "–"
+              for name in BROKERS]
+    winner = better(line, run, section.peer).replace(OVERLAP, " (ranges overlap)")
+    if not winner.startswith("Kafka"):
+        return [headline.title, *values, winner]
+    if not headline.reason:
+        raise RuntimeError(f"Kafka wins the row `{headline.title}`: give the reason in bench/page/headlines.py")
+    return [headline.title, *values, f"{winner}: {headline.reason}"]
 
 
 def run_of(section: Section, measured: Measured) -> Run:
