@@ -27,6 +27,7 @@ pub fn unexpected_proxy_header(first_bytes: &[u8]) -> Option<String> {
     let version = [b"PROX", b"\r\n\r\n"].iter().position(|start| first_bytes.starts_with(*start))? + 1;
     Some(format!(
         "the connection begins with a PROXY protocol header (version {version}), but its source address is not a \
-         trusted proxy. To accept the header, add the address to listener.name.<listener>.{PROXY_NETWORKS}"
+         trusted proxy. To accept the header, add the address to listener.name.<listener>.{PROXY_NETWORKS}, but only \
+         if it is the load balancer's. Behind an AWS NLB it is the client's, unless preserve_client_ip is disabled"
     ))
 }

@@ -157,6 +157,18 @@ fn groups_claim(settings: &BrokerSettings) -> Result<Option<GroupsClaim>, String
 fn unsigned_token_rules(settings: &BrokerSettings, entry: &LoginEntry) -> Result<TokenRules, String> {
     const SKEW: &str = "unsecuredValidatorAllowableClockSkewMs";
     let is_named = is_class(&settings.sasl_server_callback_handler_class, "UnsecuredValidatorCallbackHandler");
+    let of_provider = filled(&settings.sasl_oauthbearer_jwks_endpoint_url).map(|_| KEYS_URL.to_owned());
+    let of_provider =
+        of_provider.or_else(|| entry.texts().map(|(name, _)| name).find(|name| name.starts_with("oauth.")));
+    // Strimzi's standard JAAS line has an `unsecured` option, so that is no consent here.
+    if let Some(name) = of_provider.filter(|_| !is_named) {
+        return Err(format!(
+            "{name} is set, but no token validator is, so this listener would accept unsigned tokens. Set \
+             listener.name.<listener>.oauthbearer.sasl.server.callback.handler.class to \
+             org.apache.kafka.common.security.oauthbearer.{VALIDATOR}, or to Strimzi's {} for oauth.* options",
+            strimzi::VALIDATOR
+        ));
+    }
     if !is_named && !entry.options.keys().any(|option| option.starts_with("unsecured")) {
         return Err(format!(
             "OAUTHBEARER requires a token validator. Set sasl.server.callback.handler.class to \

@@ -146,6 +146,13 @@ fn unsigned_tokens_are_believed_only_if_that_is_asked_for() {
     let handler = "listener.name.sasl_plaintext.oauthbearer.sasl.server.callback.handler.class";
     let (signed, node) = ((handler, validator), "unsecuredLoginStringClaim_sub=node");
     assert!(login(node, &[signed]).unwrap_err().contains("jwks.endpoint.url is required"));
+    let keys = ("sasl.oauthbearer.jwks.endpoint.url", "https://provider.example/keys");
+    assert!(login(node, &[keys]).unwrap_err().contains("jwks.endpoint.url is set, but no token validator is"));
+    let strimzi = format!("{node} oauth.jwks.endpoint.uri=\"{}\"", keys.1);
+    assert!(login(&strimzi, &[]).unwrap_err().contains("oauth.jwks.endpoint.uri is set, but no token validator is"));
+    let unsigned =
+        "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
+    assert!(login(node, &[keys, (handler, unsigned)]).unwrap().token_keys().is_empty());
     let url = ("sasl.oauthbearer.jwks.endpoint.url", "file:/keys.json");
     assert!(login(node, &[signed, url]).unwrap_err().contains("expected.audience"));
     let expected = [("sasl.oauthbearer.expected.audience", "kafka"), ("sasl.oauthbearer.expected.issuer", "me")];
