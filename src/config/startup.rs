@@ -14,6 +14,9 @@ const MINUTE_MS: i64 = 60_000;
 pub(super) const NO_ROOT_KEY: &str = "ottla.encrypt=true needs a root key. First set ottla.encryption.root.key on \
                                       every node, for example to file:/etc/ottla/root.key, and restart the nodes";
 
+pub(crate) const NO_GENERATED_ID: &str =
+    "broker.id=-1 is not supported in a cluster: set node.id to a different number on each node";
+
 impl BrokerSettings {
     /// `ottla.encryption.root.key`; `None` if it is empty. Never log it: a command may contain a token.
     pub fn root_key_source(&self) -> Option<&str> {
@@ -49,7 +52,8 @@ type Demand = (bool, String);
 
 fn ids(broker: &BrokerSettings) -> Vec<Demand> {
     let why = "You must set `node.id` to the same value as `broker.id`.";
-    vec![(broker.node_id == broker.broker_id, why.into())]
+    let negative = format!("broker.id must not be negative, but is {}", broker.broker_id);
+    vec![(broker.node_id == broker.broker_id, why.into()), (broker.broker_id >= 0, negative)]
 }
 
 fn logs(broker: &BrokerSettings) -> Vec<Demand> {
