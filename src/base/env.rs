@@ -8,6 +8,7 @@
 
 mod aside;
 pub mod client_socket;
+mod connecting;
 mod deferred;
 mod duplex;
 pub mod low_priority;
@@ -496,8 +497,7 @@ impl Net for KernelNet {
 
     fn connect<'a>(&'a self, host: &'a str, port: u16) -> BoxFuture<'a, io::Result<Box<dyn Duplex>>> {
         Box::pin(async move {
-            let stream = tokio::net::TcpStream::connect(names::resolve(host, port).await?.as_slice()).await?;
-            stream.set_nodelay(true)?;
+            let stream = connecting::connect(&names::resolve(host, port).await?).await?;
             Ok(Box::new(stream) as Box<dyn Duplex>)
         })
     }
@@ -548,7 +548,7 @@ impl KernelListener {
             ready.map_or(Poll::Pending, Poll::Ready)
         });
         let (stream, peer) = accepted.await?;
-        stream.set_nodelay(true)?;
+        connecting::configure(&stream)?;
         system::limit_unsent_bytes(&stream, UNSENT_BYTES_MAX);
         // Loopback has no link to congest, and the timers of BBR would take a third of the CPU time of a fetch.
         if peer.ip().to_canonical().is_loopback() {
