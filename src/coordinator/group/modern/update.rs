@@ -134,6 +134,10 @@ impl<'a, K: GroupKind> ModernUpdate<'a, K> {
         };
         let before = self.group.member(owner)?;
         let Some(progress) = inherit(before) else {
+            if owner == member_id {
+                // It repeats its join, because the response was lost.
+                return Ok(());
+            }
             let message = format!(
                 "Static member {member_id} with instance id {instance} cannot join the group because the instance id \
                  is owned by {owner} member."
