@@ -48,7 +48,7 @@ pub(crate) fn invalid_schema(why: impl Display) -> WebError {
 }
 
 pub(crate) fn empty_schema() -> WebError {
-    invalid_schema("Empty schema: the body must have the field \"schema\"")
+    WebError::new(INVALID_SCHEMA, "Empty schema")
 }
 
 pub(crate) fn no_such_reference(subject: &str, version: i32) -> WebError {

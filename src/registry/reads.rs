@@ -253,7 +253,7 @@ fn version_in_path<'a>(
 }
 
 fn id_in_path<'a>(call: &RegistryCall, state: &'a RegistryState) -> Result<&'a Stored, WebError> {
-    let id = call.parameter.parse().map_err(|_| errors::schema_not_found(&call.parameter))?;
+    let id = call.parameter.parse().map_err(|_| WebError::new(404, "HTTP 404 Not Found"))?;
     find_id(&call.rights, state, (&state.aliased(&call.queried_subject()), id))
 }
 

@@ -34,7 +34,7 @@ def media_types(web: Registry) -> None:
 def bad_requests(web: Registry) -> None:
     for path in ("/nothing", "/subjects/s/nothing", "/schemas/ids"):
         web.get(path).refused(404)
-    web.expect({"/schemas/ids/one": 40403, "/schemas/ids/99999999999": 40403})
+    web.expect({"/schemas/ids/one": 404, "/schemas/ids/99999999999": 404})
     web.put("/subjects", {}).refused(405)
     web.get("/subjects/s").refused(405)
     for body in (b"{", b"[]", b"schema", b'{"schema": "\xff"}', b'{"schema": {}}', b'{"schema": "1", "id": "x"}',

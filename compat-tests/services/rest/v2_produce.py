@@ -125,7 +125,7 @@ def test_bad_records(work: Path) -> None:
         table: list[tuple[str, object, int, str]] = [
             ("json", b"", 422, "records"), ("json", b'{"records": [', 400, "line 1"), ("json", b"\xff", 400, "UTF-8"),
             ("json", b"[" * 5000, 400, "levels"), ("json", [], 422, "object"),
-            ("json", {"records": []}, 422, "records"), ("json", {"records": 1}, 422, "records"),
+            ("json", {"records": []}, 422, "records"), ("json", {"records": 1}, 400, "records"),
             ("json", {"records": [None]}, 422, "records[0]"), ("json", {"records": one, "more": 1}, 422, "more"),
             ("json", {"records": [{}, {"headers": []}]}, 422, "records[1].headers"),
             ("json", {"records": [{"partition": 2**31}]}, 422, "records[0].partition"),

@@ -152,7 +152,7 @@ pub fn alter_client_quotas(lab: &mut Lab, version: i16) {
     assert_eq!((tried[0].error_code, tried[0].error_message.as_ref()), (code::NONE, None));
     assert!(describe_quotas(client).is_empty());
     assert_eq!(alter(client, version, user, changes), (code::NONE, None));
-    assert_eq!(describe_quotas(client), ["user:u producer_byte_rate=1000000000 request_percentage=1234.5"]);
+    assert_eq!(describe_quotas(client), ["user:u request_percentage=1234.5 producer_byte_rate=1000000000"]);
     let removed: Changes<'_> = &[("producer_byte_rate", None), ("never.set", None)];
     assert_eq!(alter(client, version, user, removed), (code::NONE, None));
     let left = ["user:u request_percentage=1234.5"];

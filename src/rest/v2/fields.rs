@@ -63,7 +63,8 @@ impl<'a> BodyFields<'a> {
     }
 
     pub fn list(&self, name: &str) -> Result<Option<&'a [Json]>, WebError> {
-        self.get(name).map(|value| value.as_array().ok_or_else(|| self.wrong(name, "be a list"))).transpose()
+        let malformed = || WebError::new(400, format!("{} must be a list", FieldPath(self.place, name)));
+        self.get(name).map(|value| value.as_array().ok_or_else(malformed)).transpose()
     }
 
     /// A list of objects that have no other fields than the `known` ones.
