@@ -7,11 +7,16 @@ use std::process::ExitCode;
 
 use clap::{CommandFactory, FromArgMatches, Parser};
 
-use super::explain;
 use super::grammar::with_synonyms;
 use super::signals::Signals;
+use super::streaming::warn;
 use super::unused_flags::warn_of_unused;
+use super::{explain, kafka_grammar, print_line};
+use ottla_base::phrases::counted;
 use ottla_schemas::SchemaType;
+
+/// The release whose tools the `kafka-*` commands imitate. Scripts compare the first word of `--version` with it.
+const KAFKA_VERSION: &str = "4.4.0";
 
 /// In the order of `ottla --help`. A command `kafka-*` has the flags of Kafka's tool of that name.
 #[derive(Parser)]
@@ -127,6 +132,19 @@ pub(super) fn run_named(words: &[OsString]) -> Option<ExitCode> {
     let verb = words.iter().skip(2).find_map(|word| verbs.find_subcommand(word)).map(clap::Command::get_name);
     let is_standard = matches!(verb, Some("alter" | "delete-records"));
     let is_kafkas = name.starts_with("kafka-") || ["topics", "api-versions", "cluster-id"].contains(&name);
+    let mut words = words.to_vec();
+    if let Some(found) = kafka_grammar::translate(verbs, &words[2..]).filter(|_| words[1] == name) {
+        if found.wants_version {
+            print_line(format!("{KAFKA_VERSION} (ottla {})", super::VERSION));
+            return Some(ExitCode::SUCCESS);
+        }
+        // The words are not repeated, because they may be part of a password with a space.
+        if !found.ignored.is_empty() {
+            let ignored = counted(found.ignored.len(), "argument");
+            warn(&format!("ignoring {ignored} without an option, as Kafka's tool does"));
+        }
+        words.splice(2.., found.options);
+    }
     let matches = tree.try_get_matches_from(words).inspect(warn_of_unused);
     Some(match matches.and_then(|matches| ClientCommand::from_arg_matches(&matches)) {
         Ok(command) => command.run(&Signals::end_the_process(false)),

@@ -46,6 +46,7 @@ mod kafka_acls;
 mod kafka_configs;
 mod kafka_consumer_groups;
 mod kafka_dirs;
+mod kafka_grammar;
 mod kafka_inspection;
 mod keys;
 mod librdkafka_properties;
