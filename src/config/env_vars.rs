@@ -11,7 +11,7 @@ use super::table::broker_row;
 use super::{bitnami, properties};
 
 /// Variables that begin like settings and are read by the image's scripts instead.
-const EXCLUDED: [&str; 18] = [
+const EXCLUDED: [&str; 20] = [
     "KAFKA_VERSION",
     "KAFKA_HEAP_OPTS",
     "KAFKA_LOG4J_OPTS",
@@ -31,6 +31,8 @@ const EXCLUDED: [&str; 18] = [
     // Of Bitnami's images: the id of the cluster, and that there is no ZooKeeper.
     "KAFKA_KRAFT_CLUSTER_ID",
     "KAFKA_ENABLE_KRAFT",
+    "KAFKA_CREATE_TOPICS",
+    "KAFKA_CREATE_TOPICS_SEPARATOR",
 ];
 
 /// The variables that hold the id of a new cluster: that of Kafka's image, then that of Bitnami's.
