@@ -331,3 +331,17 @@ groups:
           severity: critical
         annotations:
           description: 'The target of a delay topic is missing or unavailable, has a different number of partitions, or rejects a record. The records are kept, and are delivered when the problem is fixed. Run `ottla topics describe` on the delay topic to see the cause. Fix the target topic, or change `ottla.delay.target`.'
+      - alert: OttlaTaskStalled
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="task_stalled"}) > 0'
+        for: 1m
+        labels:
+          severity: warning
+        annotations:
+          description: 'A task, such as a backup, log compaction or storage maintenance, has work but has made no progress for 30 seconds. It is waiting for a disk or for another broker, or every attempt fails. `ottla status` and `/health/ready` name the task and its last error. Fix that cause; the task is retried automatically. To cancel a backup, interrupt `ottla backup`.'
+      - alert: OttlaTransactionHanging
+        expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="transaction_hanging"}) > 0'
+        for: 1m
+        labels:
+          severity: critical
+        annotations:
+          description: 'A transaction is open in a partition, but no coordinator knows about it, so it will never end. It blocks `read_committed` consumers and log compaction. Run `ottla transactions` to see the blocked groups, and `ottla transactions abort --producer-id ID` to abort the transaction.'

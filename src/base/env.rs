@@ -15,6 +15,7 @@ pub mod low_priority;
 #[doc(hidden)]
 pub mod memory;
 mod names;
+mod progress;
 mod sender_threads;
 mod supervision;
 mod timer;
@@ -48,6 +49,7 @@ use crate::system;
 pub use deferred::{deferring, notify_soon};
 pub use duplex::Duplex;
 pub use names::canonical_host_name;
+pub use progress::{STALL_TIMEOUT, StalledTask, SupervisedProgress, stalled_tasks};
 pub use sender_threads::SenderThreads;
 pub use supervision::{PanicRecord, record_panic, recorded_panics, run_vital, spawn_vital, vital_failure};
 pub use timer::ReusedTimer;
@@ -106,6 +108,7 @@ struct Inner {
     memory: MemoryBudget,
     /// The first panic of a vital task.
     vital_failure: watch::Sender<Option<String>>,
+    supervised: progress::SupervisedTasks,
 }
 
 /// A thread, and a channel that closes when its body has returned.
@@ -173,6 +176,7 @@ impl Env {
             low_priority: OnceLock::new(),
             memory,
             vital_failure: watch::Sender::new(None),
+            supervised: progress::SupervisedTasks::default(),
         }))
     }
 
@@ -473,9 +477,6 @@ impl LocalListener {
     }
 }
 
-/// Connections that may wait to be accepted; the kernel has a limit of its own (`net.core.somaxconn`).
-const BACKLOG: u32 = 1024;
-
 /// `TCP_NOTSENT_LOWAT`: the unsent bytes that a socket buffers. Megabytes of them would drop out of the CPU caches
 /// before they are sent. Unlike a small send buffer, this does not limit a connection with a long round trip.
 const UNSENT_BYTES_MAX: u32 = 128 << 10;
@@ -524,7 +525,7 @@ fn bind_both(port: u16) -> io::Result<tokio::net::TcpListener> {
     socket.set_reuse_address(true)?;
     socket.set_nonblocking(true)?;
     socket.bind(&SocketAddr::from((Ipv6Addr::UNSPECIFIED, port)).into())?;
-    socket.listen(BACKLOG.cast_signed())?;
+    socket.listen(names::BACKLOG.cast_signed())?;
     tokio::net::TcpListener::from_std(socket.into())
 }
 

@@ -9,7 +9,7 @@ use tokio::time::Instant;
 
 use crate::FAILED_PAUSE;
 use crate::passes::Passes;
-use ottla_base::env::Env;
+use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::ids::{KafkaUuid, TopicId};
 use ottla_config::Config;
 use ottla_encryption::KeyError;
@@ -32,6 +32,7 @@ pub(crate) struct Duties {
     given_up: Option<u32>,
     /// After a failure, when to try again.
     retry_at: Instant,
+    progress: SupervisedProgress,
 }
 
 impl Duties {
@@ -49,6 +50,7 @@ impl Duties {
             done,
             given_up: None,
             retry_at,
+            progress: SupervisedProgress::new(env, "an erasure or key rotation job"),
         }
     }
 
@@ -62,12 +64,15 @@ impl Duties {
         let owed: Vec<u32> = new.filter(|state| self.owes(state)).map(|state| state.order.id).collect();
         self.owed.extend(owed);
         self.seen = image.orders.latest();
-        if self.env.now() >= self.retry_at
-            && let Err(why) = self.carry_out(image, passes).await
-            && !DiskCare(&self.partitions).is_closed()
-        {
-            tracing::error!(why, "cannot complete an erasure or key rotation job, retrying");
-            self.retry_at = self.env.now() + FAILED_PAUSE;
+        if self.env.now() >= self.retry_at {
+            match self.carry_out(image, passes).await {
+                Err(why) if !DiskCare(&self.partitions).is_closed() => {
+                    tracing::error!(why, "cannot complete an erasure or key rotation job, retrying");
+                    self.progress.fail(why);
+                    self.retry_at = self.env.now() + FAILED_PAUSE;
+                }
+                _ => self.progress.finish(),
+            }
         }
         self.report(image).await;
         self.give_up_tier(image).await;

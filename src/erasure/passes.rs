@@ -11,7 +11,7 @@ use futures_util::FutureExt;
 use tokio::time::Instant;
 
 use crate::FAILED_PAUSE;
-use ottla_base::env::Env;
+use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::ids::{PartitionIndex, TopicId, TopicIdPartition};
 use ottla_base::pacing::time_at_rate;
 use ottla_config::Config;
@@ -30,12 +30,14 @@ pub(crate) struct Passes {
     pending: BTreeMap<TopicIdPartition, Instant>,
     /// The topics of which a log is through, and that have not been purged since.
     unpurged: BTreeSet<TopicId>,
+    /// The logs whose last turn has failed.
+    failing: BTreeMap<TopicIdPartition, SupervisedProgress>,
 }
 
 impl Passes {
     pub(crate) fn new(env: &Env, config: &Arc<ArcSwap<Config>>, partitions: &Partitions) -> Passes {
-        let (pending, unpurged) = Default::default();
-        Passes { env: env.clone(), config: config.clone(), partitions: partitions.clone(), pending, unpurged }
+        let (pending, unpurged, failing) = Default::default();
+        Passes { env: env.clone(), config: config.clone(), partitions: partitions.clone(), pending, unpurged, failing }
     }
 
     pub(crate) fn is_idle(&self) -> bool {
@@ -69,7 +71,8 @@ impl Passes {
     }
 
     /// `None` after a failure.
-    async fn take_turn(&self, id: TopicIdPartition, jobs: &Jobs) -> Option<RewriteTurn> {
+    async fn take_turn(&mut self, id: TopicIdPartition, jobs: &Jobs) -> Option<RewriteTurn> {
+        let failing = self.failing.remove(&id);
         let Ok(partition) = self.partitions.hosted(id) else { return Some(RewriteTurn::Done) };
         let (env, rate) = (&self.env, self.config.load().broker().log_cleaner_io_max_bytes_per_second);
         let mut resumed = env.now();
@@ -80,6 +83,8 @@ impl Passes {
         };
         let turn = partition.rewrite(jobs, TURN_STEPS, pause).await;
         let report = |why: &String| {
+            let name = format!("the erasure or encryption of {partition:?}");
+            self.failing.entry(id).or_insert(failing.unwrap_or_else(|| SupervisedProgress::new(env, name))).fail(why);
             if !DiskCare(&self.partitions).is_closed() {
                 tracing::error!(?partition, why, "cannot rewrite the log to erase or encrypt records, retrying");
             }

@@ -304,7 +304,8 @@ pub const MIRROR_INCOMPLETE: Condition = Condition {
 
 /// [`Condition::ALL`], whose length is exported, and the conditions that came later.
 pub fn all_conditions() -> impl Iterator<Item = &'static Condition> {
-    Condition::ALL.into_iter().chain([&MIRROR_INCOMPLETE, &STATE_LIMITED, &DELAY_BLOCKED])
+    let later = [&MIRROR_INCOMPLETE, &STATE_LIMITED, &DELAY_BLOCKED, &TASK_STALLED, &TRANSACTION_HANGING];
+    Condition::ALL.into_iter().chain(later)
 }
 
 /// Likewise.
@@ -331,4 +332,28 @@ pub const DELAY_BLOCKED: Condition = Condition {
             record. The records are kept, and are delivered when the problem is fixed",
     solution: "Run `ottla topics describe` on the delay topic to see the cause. Fix the target topic, or change \
                `ottla.delay.target`",
+};
+
+/// Likewise.
+pub const TASK_STALLED: Condition = Condition {
+    name: "task_stalled",
+    text: "a background task is stalled",
+    sessions_unlogged: 0,
+    alert: ("OttlaTaskStalled", "1m", "warning"),
+    cause: "A task, such as a backup, log compaction or storage maintenance, has work but has made no progress for 30 \
+            seconds. It is waiting for a disk or for another broker, or every attempt fails",
+    solution: "`ottla status` and `/health/ready` name the task and its last error. Fix that cause; the task is \
+               retried automatically. To cancel a backup, interrupt `ottla backup`",
+};
+
+/// Likewise.
+pub const TRANSACTION_HANGING: Condition = Condition {
+    name: "transaction_hanging",
+    text: "a transaction is hanging",
+    sessions_unlogged: 0,
+    alert: ("OttlaTransactionHanging", "1m", "critical"),
+    cause: "A transaction is open in a partition, but no coordinator knows about it, so it will never end. It blocks \
+            `read_committed` consumers and log compaction",
+    solution: "Run `ottla transactions` to see the blocked groups, and `ottla transactions abort --producer-id ID` to \
+               abort the transaction",
 };

@@ -13,7 +13,10 @@ mod histogram;
 mod table;
 
 pub use alerts::{alert_rules, alerts_markdown};
-pub use conditions::{Condition, DELAY_BLOCKED, MIRROR_INCOMPLETE, STATE_LIMITED, all_conditions, conditions_markdown};
+pub use conditions::{
+    Condition, DELAY_BLOCKED, MIRROR_INCOMPLETE, STATE_LIMITED, TASK_STALLED, TRANSACTION_HANGING, all_conditions,
+    conditions_markdown,
+};
 pub use dashboard::{dashboard_json, panels_markdown};
 pub use histogram::{HistogramReading, TimeHistogram};
 pub use table::*;

@@ -32,6 +32,7 @@ use std::sync::Arc;
 
 pub use collect::{Collector, ServiceSeries, broker_state};
 pub use health::Health;
+pub use node_report::report_hanging_transactions;
 
 use ottla_base::env::{BoxFuture, Env, Listener};
 

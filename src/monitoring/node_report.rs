@@ -116,3 +116,8 @@ impl Collector {
         self.services.env.now().duration_since(self.services.partitions.replication().began)
     }
 }
+
+/// Replaces the hanging transactions that the health of this node shows.
+pub fn report_hanging_transactions(collector: &Collector, descriptions: Vec<String>) {
+    *collector.health.hanging_transactions.lock() = descriptions;
+}

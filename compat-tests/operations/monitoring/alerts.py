@@ -41,6 +41,8 @@ FAULTS: dict[str, list[tuple[str, str]]] = {
     "OttlaShareRecordsDiscarded": [('ottla_share_discarded_records_total{group="g",topic="t"}', GROWS)],
     "OttlaDelayedRecordsLate": [('ottla_delay_lateness_seconds{topic="t"}', "0x60 90x60")],
     "OttlaDelayBlocked": [condition("delay_blocked")],
+    "OttlaTaskStalled": [condition("task_stalled")],
+    "OttlaTransactionHanging": [condition("transaction_hanging")],
     "OttlaCompactionFailed": [("kafka_log_logcleanermanager_uncleanable_partitions_count", ON)],
     "OttlaUnclaimedLogs": [("ottla_unclaimed_partitions", ON)],
     "OttlaFailedLogins": [("kafka_server_socket_server_metrics_failed_authentication_total", "0+1x60 200+200x60")],

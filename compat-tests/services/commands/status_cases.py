@@ -42,6 +42,7 @@ def check_abort(site: Site) -> None:
     said = site.ottla("transactions")
     assert said.startswith(f'The transaction of producer {producer} is hanging and is blocking group "shipping"'), said
     assert f"ottla transactions abort --producer-id {producer}" in said, said
+    status_until(site.bootstrap, 4, "Node 1 reports: a transaction is hanging.")
     assert "nothing was changed" in site.ottla("transactions", "abort", "--producer-id", producer, code=1)
     said = site.ottla("transactions", "abort", "--producer-id", producer, "--yes")
     assert "Aborted the transaction in 1 partition" in said

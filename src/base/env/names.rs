@@ -41,6 +41,9 @@ fn loopback(port: u16) -> [SocketAddr; 2] {
     [(Ipv4Addr::LOCALHOST, port).into(), (Ipv6Addr::LOCALHOST, port).into()]
 }
 
+/// Connections that may wait to be accepted; the kernel has a limit of its own (`net.core.somaxconn`).
+pub(super) const BACKLOG: u32 = 1024;
+
 /// How often another port is tried when the system chose one that is not free on every address.
 const PORTS_TRIED: u32 = 16;
 
@@ -81,7 +84,7 @@ pub(super) fn listen(address: SocketAddr) -> io::Result<TcpListener> {
     // A restart must not wait for old connections in TIME_WAIT.
     socket.set_reuseaddr(true)?;
     socket.bind(address)?;
-    socket.listen(super::BACKLOG)
+    socket.listen(BACKLOG)
 }
 
 #[cfg(test)]

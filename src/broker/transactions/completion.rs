@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use futures_util::stream::{FuturesUnordered, StreamExt};
 
 use super::{TransactionManager, partitions_of, push_partition};
-use ottla_base::env::{BoxFuture, spawn_vital};
+use ottla_base::env::{BoxFuture, SupervisedProgress, spawn_vital};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, LeaderEpoch, PartitionIndex};
 use ottla_base::sabotage;
@@ -105,6 +105,7 @@ impl TransactionManager {
             transaction_version: version,
         };
         let (mut left, mut backoff) = (topics, MARKER_RETRIES.begin(&self.env));
+        let mut progress = None;
         loop {
             left = self.write_to_leaders(marker, &left).await;
             if left.is_empty() {
@@ -115,6 +116,11 @@ impl TransactionManager {
                 ?left,
                 "transaction markers not written to all partitions, retrying"
             );
+            let supervise = || SupervisedProgress::new(&self.env, format!("the completion of transaction {:?}", &*id));
+            let places = partitions_of(&left).take(1).map(|(topic, index)| format!("{topic}-{index}"));
+            progress
+                .get_or_insert_with(supervise)
+                .fail(format!("cannot write its marker to {}", String::from_iter(places)));
             backoff.wait().await;
         }
         loop {

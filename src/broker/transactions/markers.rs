@@ -1,7 +1,8 @@
 //! Markers: where a transaction ended in each of its partitions (WriteTxnMarkers).
 //!
 //! Invariant: a marker counts as written once the in-sync replicas have it, and for the partitions of groups once the
-//! groups have taken it in. It may be written again at any time.
+//! groups have taken it in. It may be written again at any time. After a restore, a commit that might apply to another
+//! transaction than its own is written as an abort.
 
 use futures_util::future::join_all;
 use kafka_protocol::messages::write_txn_markers_request::{WritableTxnMarker, WritableTxnMarkerTopic};
@@ -14,7 +15,8 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, PartitionIndex, internal_topics};
 use ottla_client::Destination;
 use ottla_coordinator::TransactionMarker;
-use ottla_coordinator::transaction::TransactionTopic;
+use ottla_coordinator::transaction::{EPOCH_PER_TRANSACTION, TransactionTopic};
+use ottla_metadata::is_restored_producer;
 use ottla_partitions::Origin;
 use ottla_wire::bridge;
 
@@ -57,10 +59,11 @@ impl TransactionManager {
 
     fn write(
         &self,
-        marker: TransactionMarker,
+        mut marker: TransactionMarker,
         topic: &str,
         index: PartitionIndex,
     ) -> BoxFuture<'static, Result<(), ErrorCode>> {
+        marker.end.committed &= !self.may_commit_other_transaction(&marker, topic, index);
         if topic == internal_topics::CONSUMER_OFFSETS {
             let written = self.groups.write_marker(index, marker);
             return Box::pin(async move {
@@ -85,6 +88,22 @@ impl TransactionManager {
             Ok(committed) => Box::pin(committed),
             Err(code) => Box::pin(std::future::ready(Err(code))),
         }
+    }
+
+    /// True if the partition and the coordinator come from different backups, and the transaction that is open here may
+    /// not be the one that the marker commits. Without an epoch per transaction, that can never be ruled out.
+    fn may_commit_other_transaction(&self, marker: &TransactionMarker, topic: &str, index: PartitionIndex) -> bool {
+        let image = self.metadata.image();
+        if !is_restored_producer(&image, marker.producer_id) {
+            return false;
+        }
+        if marker.transaction_version < EPOCH_PER_TRANSACTION {
+            return true;
+        }
+        let partition = image.topics.by_name(topic).and_then(|topic| self.partitions.of(topic, index).ok());
+        let producers = partition.map(|partition| partition.active_producers()).unwrap_or_default();
+        let open = producers.iter().find(|it| it.id == marker.producer_id && it.txn_first_offset.is_some());
+        open.is_some_and(|open| open.epoch < marker.producer_epoch.saturating_sub(1))
     }
 }
 

@@ -205,7 +205,7 @@ impl ProblemFinder<'_> {
     /// Why partitions miss their replicas, and what to do.
     fn cause(&self, troubled: &TroubledPartitions) -> (String, &'static str) {
         type NodeTest = fn(&NodeOverview) -> bool;
-        let causes: [(NodeTest, [&str; 2], &str); 6] = [
+        let causes: [(NodeTest, [&str; 2], &str); 7] = [
             (
                 |node| node.standing == NodeStanding::Fenced,
                 ["is down", "are down"],
@@ -230,6 +230,11 @@ impl ProblemFinder<'_> {
                 |node| node.condition(DISK_STALLED).is_some(),
                 ["has a stalled disk", "have stalled disks"],
                 "Check the disk. The replicas will rejoin the ISR when the disk recovers",
+            ),
+            (
+                |node| node.disks.iter().any(|disk| disk.is_full),
+                ["has a full disk", "have full disks"],
+                "Free some disk space. The replicas will then catch up and rejoin the ISR",
             ),
             (
                 |_| true,

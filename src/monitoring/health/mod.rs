@@ -12,6 +12,7 @@ mod mirrors;
 mod quorum;
 mod replicas;
 mod survey;
+mod tasks;
 mod tier;
 mod users;
 mod warnings;
@@ -63,6 +64,8 @@ pub struct Health {
     /// The quorum has had a voter with this node's id since its start: between its removal and the addition of this
     /// node, nothing else tells that one is to come.
     has_been_voter: AtomicBool,
+    /// A description of each hanging transaction in the partitions that this broker leads.
+    pub(crate) hanging_transactions: Mutex<Vec<String>>,
 }
 
 /// What the task saw last.
@@ -94,6 +97,7 @@ impl Health {
             voters,
             has_caught_up,
             has_been_voter,
+            hanging_transactions: Mutex::default(),
         }
     }
 
@@ -113,6 +117,7 @@ impl Health {
             found.push(HealthFinding { condition: &ottla_metrics::STATE_LIMITED, details });
         }
         found.extend(disks::findings(&self.services));
+        found.extend(tasks::findings(&self.services.env, &self.hanging_transactions.lock()));
         found.extend(self.users.findings(&self.services, &image));
         found.extend(delays::finding(&self.services));
         found.extend(self.mirrors.findings(&self.services));
