@@ -1,8 +1,9 @@
 //! `ottla backup` and `ottla restore`.
 
-use std::io::{BufRead, BufReader, Write};
+use std::io::{BufRead, BufReader, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Args;
 
@@ -11,6 +12,7 @@ use super::{print_line, refuse};
 use ottla_base::env::Env;
 use ottla_config::Loaded;
 use ottla_server::{AdminCommand, AdminResponse, SOCKET};
+use ottla_storage::backups::{self, Manifest};
 
 /// What is said of a backup that the broker has made and this command cannot find.
 const ELSEWHERE: &str = "backup not found: the broker wrote the backup to a directory that this command cannot see. \
@@ -36,6 +38,8 @@ const RING_NOT_RESTORED: &str = "The restored data is encrypted. Before you star
 /// and small. To protect the backup from a disk failure, copy it elsewhere or use --copy. Check the backup with `ottla
 /// verify DEST`, and restore it with `ottla restore`.
 ///
+/// To cancel the backup, interrupt this command. The broker deletes the files of a cancelled or failed backup.
+///
 /// Exit codes: 0 success, 1 the backup failed, 2 the broker could not be reached.
 #[derive(Args)]
 pub(super) struct Backup {
@@ -57,19 +61,20 @@ impl Backup {
         };
         let was_backup = ottla_offline::is_backup(&destination);
         let order = AdminCommand::Backup { destination: destination.clone(), own_copies: self.copy };
-        let made = || {
-            if self.copy {
-                ottla_offline::own_bytes(&destination)
-            } else {
-                ottla_offline::stored_bytes(&[&destination])
-            }
+        let (stream, socket) = match connect(directories) {
+            Ok(connected) => connected,
+            Err(why) => return refuse(&why, 2),
         };
-        match with_progress(
-            "backup",
-            || (made(), ottla_offline::stored_bytes(directories)),
-            || ask(directories, &order),
-        ) {
-            Err(why) => refuse(&why, 2),
+        let was_unused = backups::is_unused(&destination);
+        let measure = || (ottla_offline::stored_bytes(&[&destination]), ottla_offline::stored_bytes(directories));
+        match with_progress("backup", measure, || ask(stream, &socket, &order)) {
+            Err(why) => {
+                // A broker that was killed could not do this. The error below matters more than one here.
+                if was_unused && !ottla_offline::is_backup(&destination) {
+                    let _ = backups::discard(&destination, directories.len());
+                }
+                refuse(&why, 2)
+            }
             Ok(AdminResponse::Failed(why)) => refuse(&why, 1),
             // The broker refuses a folder with a backup in it, so one that was here before is not the new one.
             Ok(AdminResponse::Done { .. }) if was_backup || !ottla_offline::is_backup(&destination) => {
@@ -87,20 +92,23 @@ impl Backup {
 }
 
 /// The broker listens in the first data directory that it could open.
-fn ask(directories: &[String], order: &AdminCommand) -> Result<AdminResponse, String> {
+fn connect(directories: &[String]) -> Result<(impl Read + Write + Send, PathBuf), String> {
     let mut failures = Vec::new();
     let connected = directories.iter().map(|directory| Path::new(directory).join(SOCKET)).find_map(|socket| {
         let stream =
             Env::real().connect_local(&socket).map_err(|e| failures.push(format!("{}: {e}", socket.display())));
         Some((stream.ok()?, socket))
     });
-    let (stream, socket) = connected.ok_or_else(|| format!("cannot connect to a broker at {}", failures.join(", ")))?;
+    connected.ok_or_else(|| format!("cannot connect to a broker at {}", failures.join(", ")))
+}
+
+fn ask(mut stream: impl Read + Write, socket: &Path, order: &AdminCommand) -> Result<AdminResponse, String> {
     let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", socket.display());
     let mut line = serde_json::to_string(order).map_err(|e| failed(&e))?;
     line.push('\n');
-    (&stream).write_all(line.as_bytes()).map_err(|e| failed(&e))?;
+    stream.write_all(line.as_bytes()).map_err(|e| failed(&e))?;
     let mut answer = String::new();
-    BufReader::new(&stream).read_line(&mut answer).map_err(|e| failed(&e))?;
+    BufReader::new(stream).read_line(&mut answer).map_err(|e| failed(&e))?;
     serde_json::from_str(&answer).map_err(|_| failed(&"the broker exited before it responded"))
 }
 
@@ -110,8 +118,8 @@ fn ask(directories: &[String], order: &AdminCommand) -> Result<AdminResponse, St
 /// cluster ID and node ID as the original broker, so do not run both brokers under the same name on one network. To
 /// restore a single topic into a running cluster, use `ottla restore-topic`.
 ///
-/// This command checks that the backup has all its files, but not their contents: run `ottla verify` first. If a
-/// restore is interrupted, run it again.
+/// This command first verifies the checksums of the backup, and restores nothing if it is damaged. If a restore is
+/// interrupted, run it again.
 ///
 /// Exit codes: 0 success, 1 failure.
 #[derive(Args)]
@@ -124,12 +132,15 @@ pub(super) struct Restore {
     /// in log.dirs order.
     #[arg(required = true, value_name = "DATA_DIR")]
     directories: Vec<PathBuf>,
+
+    /// Do not verify the checksums. Use this if only a damaged backup is left; the broker reports the damaged records.
+    #[arg(long)]
+    allow_damage: bool,
 }
 
 impl Restore {
     pub(super) fn run(&self) -> ExitCode {
-        let measure = || (ottla_offline::stored_bytes(&self.directories), ottla_offline::stored_bytes(&[&self.backup]));
-        match with_progress("restore", measure, || ottla_offline::restore(&self.backup, &self.directories)) {
+        match self.restore() {
             Err(why) => refuse(&why, 1),
             Ok(manifest) => {
                 let (node, cluster) = (manifest.node_id, manifest.cluster_id);
@@ -137,12 +148,27 @@ impl Restore {
                     "restored node {node} of cluster {cluster} as of Unix time {} ms",
                     manifest.begun_ms
                 ));
-                print_line("Checksums were not verified. To verify them, run `ottla verify` on the directories.");
+                if self.allow_damage {
+                    print_line("Checksums were not verified. To verify them, run `ottla verify` on the directories.");
+                }
                 if ottla_offline::is_encrypted(&self.directories) {
                     print_line(RING_NOT_RESTORED);
                 }
                 ExitCode::SUCCESS
             }
         }
+    }
+
+    fn restore(&self) -> Result<Manifest, String> {
+        let Restore { backup, directories, allow_damage } = self;
+        ottla_offline::check_restore(backup, directories)?;
+        let total_bytes = ottla_offline::stored_bytes(&[backup]);
+        if !allow_damage {
+            let read_bytes = AtomicU64::default();
+            let measure = || (read_bytes.load(Ordering::Relaxed) / 2, total_bytes);
+            with_progress("verify", measure, || ottla_offline::verify_backup(backup, &read_bytes))?;
+        }
+        let measure = || (ottla_offline::stored_bytes(directories), total_bytes);
+        with_progress("restore", measure, || ottla_offline::restore_unverified(backup, directories))
     }
 }

@@ -37,6 +37,6 @@ pub use kafka::{Transfer, TransferProgress, TransferReport, export, export_with_
 pub use ottla_storage::retention::{Chunk, RetentionSettings, forecast};
 pub use proof::{ErasureClaim, Proof, prove_directories, prove_tier, tier_keeps_versions};
 pub use recover::{RecoverRequest, Rescue, RescueKind};
-pub use restore::{is_backup, own_bytes, restore, stored_bytes};
+pub use restore::{check_restore, is_backup, own_bytes, restore, restore_unverified, stored_bytes, verify_backup};
 pub use topic_backup::{LogCopy, TopicBackup, apply_job};
 pub use verify::{Report, verify, verify_counting, verify_with_keys};

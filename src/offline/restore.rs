@@ -7,16 +7,27 @@ use std::fs::{self, File, TryLockError};
 use std::io;
 use std::os::unix::fs::MetadataExt;
 use std::path::{Path, PathBuf};
+use std::sync::atomic::AtomicU64;
 
-use super::directory::{HARMLESS, remove};
+use super::directory::{HARMLESS, directories, remove};
+use super::verify::verify_unlocked;
 use ottla_storage::backups::{self, Manifest};
 use ottla_storage::dirs::RESTORED;
+use ottla_storage::findings::Severity;
 use ottla_storage::survey::UNFINISHED_RESTORE;
 
 const IDENTITY: &str = "meta.properties";
 
 /// Restores the backup in `folder` to `targets`: one for each of its directories, each new, empty or unfinished.
+/// Fails if a checksum of the backup is wrong.
 pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
+    check_restore(folder, targets)?;
+    verify_backup(folder, &AtomicU64::default())?;
+    restore_unverified(folder, targets)
+}
+
+/// Checks that the backup has all its files, and that `targets` can take it.
+pub fn check_restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
     let shown = folder.display();
     let manifest = Manifest::read(folder)?;
     let manifest = manifest.ok_or_else(|| format!("{shown}: not a backup ({} is missing)", backups::MANIFEST))?;
@@ -32,12 +43,31 @@ pub fn restore(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
             wanted.join(", ")
         ));
     }
-    let failed = |target: &Path, error: io::Error| format!("{}: {error}", target.display());
-    let pairs: Vec<(PathBuf, &PathBuf)> = manifest.folders(folder).zip(targets).collect();
-    // Every directory is checked before one is marked.
-    for (source, target) in &pairs {
-        leftovers(source, target).map_err(|error| failed(target, error))?;
+    for (source, target) in manifest.folders(folder).zip(targets) {
+        leftovers(&source, target).map_err(|error| failed(target, error))?;
     }
+    Ok(manifest)
+}
+
+/// Fails if the backup is damaged; no keys are needed. Adds to `read_bytes` as it reads, and reads records twice.
+pub fn verify_backup(folder: &Path, read_bytes: &AtomicU64) -> Result<(), String> {
+    // Without locks, so that several restores can read one backup.
+    let report = verify_unlocked(&directories(&[folder.to_owned()])?, None, read_bytes)?;
+    match report.findings.iter().find(|finding| finding.severity == Severity::Damage) {
+        None => Ok(()),
+        Some(damage) => Err(format!(
+            "{}: the backup is damaged, so nothing was restored: {damage}. Run `ottla verify` on it to list all \
+             damage. Restore another backup, or use --allow-damage to restore this one anyway",
+            folder.display()
+        )),
+    }
+}
+
+/// As [`restore`], for a backup that was verified before, or whose damage is accepted.
+pub fn restore_unverified(folder: &Path, targets: &[PathBuf]) -> Result<Manifest, String> {
+    // Every directory is checked before one is marked.
+    let manifest = check_restore(folder, targets)?;
+    let pairs: Vec<(PathBuf, &PathBuf)> = manifest.folders(folder).zip(targets).collect();
     let marks = pairs.iter().map(|(source, target)| take(source, target).map_err(|error| failed(target, error)));
     let _locked_marks = marks.collect::<Result<Vec<File>, String>>()?;
     for (source, target) in &pairs {
@@ -70,11 +100,16 @@ pub fn own_bytes(folder: &Path) -> u64 {
 
 fn bytes_below(folder: &Path, names_max: u64) -> u64 {
     let bytes = |entry: fs::DirEntry| match entry.metadata() {
+        _ if entry.file_name() == backups::STAGING => 0,
         Ok(found) if found.is_dir() => bytes_below(&entry.path(), names_max),
         Ok(found) if found.nlink() <= names_max => found.len(),
         _ => 0,
     };
     fs::read_dir(folder).into_iter().flatten().flatten().map(bytes).sum()
+}
+
+fn failed(target: &Path, error: io::Error) -> String {
+    format!("{}: {error}", target.display())
 }
 
 /// What an interrupted restore of `source` has left in `target`. Fails if the directory has anything else.

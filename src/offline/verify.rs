@@ -62,9 +62,18 @@ pub fn verify_with_keys(
 ) -> Result<Report, String> {
     let paths = directory::directories(paths)?;
     let _locks = paths.iter().map(|path| directory::lock(path)).collect::<Result<Vec<_>, _>>()?;
+    verify_unlocked(&paths, keys, read_bytes)
+}
+
+/// As [`verify_with_keys`], for data directories that no broker uses.
+pub(super) fn verify_unlocked(
+    paths: &[PathBuf],
+    keys: Option<&KeySettings>,
+    read_bytes: &AtomicU64,
+) -> Result<Report, String> {
     let mut report = Report::default();
     let mut metadata: Option<(PathBuf, StoredMetadata)> = None;
-    let rings = keys.map_or_else(|| Ok(vec![None; paths.len()]), |keys| directory::rings(&paths, keys))?;
+    let rings = keys.map_or_else(|| Ok(vec![None; paths.len()]), |keys| directory::rings(paths, keys))?;
     for (path, ring) in paths.iter().zip(&rings) {
         let read = match ring.is_none() && path.join(RING_NOTE_FILE).exists() {
             true => check_without_keys(path, &mut report.findings).map(|()| None),

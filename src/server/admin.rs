@@ -1,25 +1,28 @@
 //! The admin socket: commands to a running broker, over a socket file in its first data directory.
 //!
 //! One command per connection: a line of JSON, answered by a line of JSON. The kernel lets only the broker's own user
-//! and root connect (docs/decisions/0010). Commands run one after the other. Invariants: the socket cannot be reached
-//! by the network; the length of a line is bounded, and so is the wait for it.
+//! and root connect (docs/decisions/0010). Commands run one after the other, and are cancelled if their client
+//! disconnects. Invariants: the socket cannot be reached by the network; the length of a line is bounded, and so is the
+//! wait for it.
 
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use tokio::io::{AsyncBufReadExt, AsyncReadExt, AsyncWriteExt, BufReader};
+use tokio::io::{AsyncBufReadExt, AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufReader};
 
 use ottla_base::env::{Duplex, Env, spawn_vital};
 use ottla_partitions::Partitions;
 
-use super::backup::BackupSource;
+use super::backup::{BackupRequest, BackupSource};
 
 /// Name of the socket file.
 pub const SOCKET: &str = "admin.sock";
 
 const LINE_BYTES_MAX: u64 = 64 << 10;
 const TIMEOUT: Duration = Duration::from_secs(10);
+/// How often a client that sends nothing more is checked for whether it still reads.
+const PROBE_PAUSE: Duration = Duration::from_millis(250);
 
 /// A command to a running broker.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
@@ -69,13 +72,23 @@ async fn serve_connection(env: &Env, source: &Arc<BackupSource>, partitions: &Pa
     let mut reading = BufReader::new(reading).take(LINE_BYTES_MAX);
     let Some(Ok(_)) = env.timeout(TIMEOUT, reading.read_line(&mut line)).await else { return };
     let answer = match serde_json::from_str(&line) {
-        Ok(command) => execute(env, source, partitions, command).await,
+        Ok(command) => execute(env, source, partitions, command, disconnected(env, reading, &mut writing)).await,
         Err(malformed) => AdminResponse::Failed(format!("invalid command: {malformed}")),
     };
     let Ok(mut text) = serde_json::to_vec(&answer) else { return };
     text.push(b'\n');
-    // The client may have disconnected; the command was executed all the same.
+    // The client may have disconnected.
     let _ = env.timeout(TIMEOUT, writing.write_all(&text)).await;
+}
+
+/// Waits until the client has closed its connection. One that has only shut down its sending side still waits for the
+/// response, and gets spaces before it, which JSON ignores.
+async fn disconnected(env: &Env, mut reading: impl AsyncRead + Unpin, writing: &mut (impl AsyncWrite + Unpin)) {
+    // An error shows in the next write.
+    let _ = tokio::io::copy(&mut reading, &mut tokio::io::sink()).await;
+    while writing.write_all(b" ").await.is_ok() {
+        env.sleep(PROBE_PAUSE).await;
+    }
 }
 
 async fn execute(
@@ -83,16 +96,14 @@ async fn execute(
     source: &Arc<BackupSource>,
     partitions: &Partitions,
     command: AdminCommand,
+    is_abandoned: impl Future<Output = ()>,
 ) -> AdminResponse {
     let AdminCommand::Backup { destination, own_copies } = command;
     if !destination.is_absolute() {
         return AdminResponse::Failed(format!("backup destination {} is not an absolute path", destination.display()));
     }
     let shown = destination.display().to_string();
-    // One directory is copied after the other: no log may move from one that is still to be copied to one that was.
-    let _held = partitions.log_dirs().hold_moves().await;
-    let made = source.clone().back_up(env, partitions, destination, own_copies).await;
-    match made {
+    match source.back_up(env, partitions, BackupRequest { to: &destination, own_copies }, is_abandoned).await {
         Ok(manifest) => {
             let bytes = manifest.files.iter().map(|(_, bytes)| bytes).sum();
             tracing::info!(to = shown, files = manifest.files.len(), bytes, "backup completed");
@@ -100,7 +111,7 @@ async fn execute(
         }
         Err(why) => {
             tracing::warn!(to = shown, why, "backup failed");
-            AdminResponse::Failed(why)
+            AdminResponse::Failed(format!("{shown}: {why}"))
         }
     }
 }

@@ -1,19 +1,25 @@
-//! A consistent copy of a running broker's disks.
+//! An online backup: one instant of all data directories of a running broker.
 //!
-//! Invariants: everything acknowledged before the copy began is in it. Records are copied before metadata, so that the
-//! copy's metadata is never older than its records: no topic of a record is unknown, no producer id is given twice. The
-//! broker serves meanwhile; only sealing and reclaiming wait.
+//! Invariants: everything acknowledged before the backup began is in it. Its metadata is never older than its records:
+//! no topic of a record is unknown, and no producer id is given twice. Only the thread of the transfer waits for the
+//! destination, so a backup can be cancelled at any time, and then keeps nothing on the broker's disks.
 
+use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use ottla_base::env::Env;
+use parking_lot::Mutex;
+use tokio::sync::oneshot;
+
+use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_config::Config;
 use ottla_metadata::MetaStore;
 use ottla_partitions::{Partition, Partitions};
-use ottla_storage::backups::{self, Manifest};
+use ottla_storage::backups::Manifest;
+use ottla_storage::backups::staging::StagedBackup;
+use ottla_storage::backups::transfer::BackupTransfer;
 use ottla_storage::dirs::DataDir;
 
 use super::disks::Disks;
@@ -21,6 +27,17 @@ use super::disks::Disks;
 /// How long a backup waits for its records to be committed, and the polling interval.
 const COMMIT_TIMEOUT: Duration = Duration::from_secs(3);
 const COMMIT_PAUSE: Duration = Duration::from_millis(20);
+/// How often a running backup checks the free space of the data directories.
+const SPACE_PAUSE: Duration = Duration::from_millis(200);
+/// The most transfers at a time. All but one of them are cancelled, and still wait for their destinations.
+const TRANSFERS_MAX: usize = 8;
+
+/// Where a backup goes, and whether all its files are copies.
+#[derive(Clone, Copy)]
+pub(super) struct BackupRequest<'a> {
+    pub to: &'a Path,
+    pub own_copies: bool,
+}
 
 /// The disks that a backup copies.
 pub(super) struct BackupSource {
@@ -30,6 +47,8 @@ pub(super) struct BackupSource {
     metadata: Arc<dyn MetaStore>,
     cluster_id: String,
     node_id: i32,
+    /// The destinations of the transfers that have not ended.
+    destinations: Arc<Mutex<BTreeSet<PathBuf>>>,
 }
 
 impl BackupSource {
@@ -40,60 +59,104 @@ impl BackupSource {
             metadata: disks.metadata.clone(),
             cluster_id: disks.cluster_id.to_string(),
             node_id: config.broker().node_id,
+            destinations: Arc::default(),
         })
     }
 
-    /// Makes a backup in `to`, which must be empty or not exist. With `own_copies`, no file in it shares its bytes with
-    /// the broker's.
+    /// Makes a backup in a folder that is empty or does not exist. It is cancelled as soon as `is_abandoned` is ready.
     pub(super) async fn back_up(
-        self: Arc<Self>,
+        &self,
         env: &Env,
         partitions: &Partitions,
-        to: PathBuf,
-        own_copies: bool,
+        request: BackupRequest<'_>,
+        is_abandoned: impl Future<Output = ()>,
     ) -> Result<Manifest, String> {
-        // A topic that answers from memory has acknowledged records that are still queued.
-        partitions.log_dirs().synced().await;
-        let (of_work, folder) = (env.clone(), to.clone());
-        let mut manifest = env.blocking(move || self.copy(&of_work, &folder)).await?;
+        let mut manifest = self.begin(env, request.to)?;
+        let progress = SupervisedProgress::new(env, format!("the backup to {}", request.to.display()));
+        progress.begin();
+        let staged = Arc::new(self.stage(env, partitions).await?);
         manifest.uncommitted = uncommitted(env, partitions).await;
-        env.blocking(move || {
-            let owned = if own_copies { backups::own_copies(&to) } else { Ok(()) };
-            owned.and_then(|()| manifest.seal(&to)).map_err(|e| format!("{}: {e}", to.display()))
-        })
-        .await
+        let transfer = BackupTransfer::new(&staged, request.to.to_owned(), progress.clone());
+        let outcome = tokio::select! {
+            biased;
+            outcome = self.transfer(env, transfer, manifest, request) => outcome,
+            why = space_shortage(env, &staged) => Err(why),
+            () = is_abandoned => Err("the backup was cancelled because its client has disconnected".into()),
+        };
+        progress.finish();
+        env.priority_blocking(move || staged.release()).await;
+        outcome
     }
 
-    /// Copies records and metadata; the manifest is still to be sealed. Blocking.
-    fn copy(&self, env: &Env, to: &Path) -> Result<Manifest, String> {
-        let failed = |what: &dyn std::fmt::Display| format!("{}: {what}", to.display());
+    async fn stage(&self, env: &Env, partitions: &Partitions) -> Result<StagedBackup, String> {
+        // A topic that acknowledges from memory has acknowledged records that are still queued.
+        partitions.log_dirs().synced().await;
+        // The metadata is copied a moment after the records, and must name the directories that they are in.
+        let _held = partitions.log_dirs().hold_moves().await;
+        let directories = self.directories.clone();
+        let metadata = self.metadata.clone();
+        env.priority_blocking(move || StagedBackup::create(&directories, &*metadata)).await
+    }
+
+    /// Runs the transfer on a thread of its own, which may outlive this future.
+    async fn transfer(
+        &self,
+        env: &Env,
+        transfer: BackupTransfer,
+        manifest: Manifest,
+        BackupRequest { to, own_copies }: BackupRequest<'_>,
+    ) -> Result<Manifest, String> {
+        let (ended, outcome) = oneshot::channel();
+        let destinations = self.destinations.clone();
+        let destination = to.to_owned();
+        destinations.lock().insert(destination.clone());
+        let started = env.thread("ottla-backup", move || {
+            let written = transfer.run(manifest, own_copies);
+            destinations.lock().remove(&destination);
+            // Nobody waits for a transfer that was cancelled.
+            let _ = ended.send(written);
+        });
+        started.inspect_err(|_| _ = self.destinations.lock().remove(to)).map_err(|error| error.to_string())?;
+        outcome.await.map_err(|_| "internal error; see the broker's log")?.map_err(|error| error.to_string())
+    }
+
+    /// Checks that a backup can be made. Returns its manifest, without the files.
+    fn begin(&self, env: &Env, to: &Path) -> Result<Manifest, String> {
         let failed_since = self.directories.iter().filter(|directory| directory.engine().failure().is_some()).count();
-        match self.lost + failed_since {
-            0 => {}
-            offline => {
-                return Err(failed(&format!("cannot take a complete backup (offline data directories: {offline})")));
-            }
+        if let offline @ 1.. = self.lost + failed_since {
+            return Err(format!("cannot take a complete backup (offline data directories: {offline})"));
         }
-        let begun_ms = env.wall_ms();
-        backups::prepare(to).map_err(|e| failed(&e))?;
-        let folders: Vec<PathBuf> = (1..=self.directories.len()).map(|number| to.join(number.to_string())).collect();
-        for (directory, folder) in self.directories.iter().zip(&folders) {
-            backups::prepare(folder).map_err(|e| failed(&e))?;
-            directory.back_up(folder)?;
-        }
-        if let Some(first) = folders.first() {
-            self.metadata.back_up(&first.join("metadata")).map_err(|e| failed(&e))?;
+        let destinations = self.destinations.lock();
+        if let Some(hung) =
+            destinations.get(to).or(destinations.first().filter(|_| destinations.len() >= TRANSFERS_MAX))
+        {
+            return Err(format!("a cancelled backup is still waiting for {}. Check that disk", hung.display()));
         }
         Ok(Manifest {
             format: 0,
             program: format!("ottla {}", ottla_base::version::with_commit()),
             cluster_id: self.cluster_id.clone(),
             node_id: self.node_id,
-            begun_ms,
+            begun_ms: env.wall_ms(),
             directories: self.directories.iter().map(|directory| super::absolute(&directory.path).into()).collect(),
             files: Vec::new(),
             uncommitted: Vec::new(),
         })
+    }
+}
+
+/// Waits until the backup has to release the files that it keeps. Returns the reason.
+async fn space_shortage(env: &Env, staged: &Arc<StagedBackup>) -> String {
+    loop {
+        env.sleep(SPACE_PAUSE).await;
+        let staged = staged.clone();
+        if let Some(path) = env.priority_blocking(move || staged.endangered_directory().map(Path::to_owned)).await {
+            return format!(
+                "the backup was cancelled, because data directory {} is running out of space while the backup keeps \
+                 deleted files that it has not copied yet. Free some space, or use a faster destination",
+                path.display()
+            );
+        }
     }
 }
 

@@ -3,6 +3,9 @@
 //! Invariants: the manifest is written last, after everything else is on stable storage, so a folder without one is not
 //! a backup. Other users of the machine can never read any part of a copy, since it holds records and passwords.
 
+pub mod staging;
+pub mod transfer;
+
 use std::fs::{self, File, Permissions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{MetadataExt, OpenOptionsExt, PermissionsExt};
@@ -17,6 +20,9 @@ use ottla_base::{formats, system};
 /// Name of the manifest's file.
 pub const MANIFEST: &str = "backup.json";
 
+/// The folder in a data directory that holds the links of a running backup.
+pub const STAGING: &str = "backup.tmp";
+
 const FORMAT: u32 = formats::BACKUP_1.marker();
 
 /// The folder that an empty ext4 volume has. Only root may enter it.
@@ -28,6 +34,13 @@ const OTHERS: u32 = 0o007;
 /// The size of one read of a copy, and the alignment that its buffer has at least.
 const COPY_BYTES: usize = 2 << 20;
 const PAGE_BYTES: usize = 4096;
+
+/// The first bytes of a file.
+#[derive(Clone, Debug)]
+pub(crate) struct FilePrefix {
+    pub path: PathBuf,
+    pub bytes: u64,
+}
 
 /// What a backup holds.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
@@ -119,6 +132,21 @@ pub fn prepare(folder: &Path) -> io::Result<()> {
     }
 }
 
+/// True if [`prepare`] would accept `folder`.
+pub fn is_unused(folder: &Path) -> bool {
+    entries(folder).map_or_else(|error| error.kind() == io::ErrorKind::NotFound, |found| found.is_empty())
+}
+
+/// Deletes what a backup of `directories` data directories has written to `folder`, the manifest first.
+pub fn discard(folder: &Path, directories: usize) -> io::Result<()> {
+    let unless_missing = |removed: io::Result<()>| match removed {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        removed => removed,
+    };
+    unless_missing(fs::remove_file(folder.join(MANIFEST)))?;
+    (1..=directories).try_for_each(|number| unless_missing(fs::remove_dir_all(folder.join(number.to_string()))))
+}
+
 /// Denies other users access to everything below `folder` and syncs it. Returns each file's path and size, sorted.
 pub fn close_and_sync(folder: &Path) -> io::Result<Vec<(PathBuf, u64)>> {
     sync_files(folder, close)
@@ -157,9 +185,7 @@ pub fn own_copies(folder: &Path) -> io::Result<()> {
         if path.is_dir() {
             own_copies(&path)?;
         } else if fs::metadata(&path)?.nlink() > 1 {
-            let copy = path.with_extension("copy");
-            copy_with_time(&path, &copy)?;
-            fs::rename(&copy, &path)?;
+            FilePrefix { bytes: fs::metadata(&path)?.len(), path }.replace_by_copy()?;
         }
     }
     Ok(())
@@ -167,31 +193,58 @@ pub fn own_copies(folder: &Path) -> io::Result<()> {
 
 /// Copies a file with its modification time, by which a rebuild of the index tells the newer of two copies of a batch.
 pub fn copy_with_time(from: &Path, to: &Path) -> io::Result<()> {
-    let source = fs::metadata(from)?;
-    let mut copy = File::options().write(true).create(true).truncate(true).mode(source.mode()).open(to)?;
-    copy.set_permissions(source.permissions())?;
-    copy_from_device(from, source.len(), &mut copy)?;
-    // Some network file systems cannot set times, and the copy is complete without.
-    let _ = copy.set_modified(source.modified()?);
-    Ok(())
+    FilePrefix { path: from.to_owned(), bytes: fs::metadata(from)?.len() }.copy(to, &mut |_| Ok(())).map(drop)
 }
 
-/// Copies `length` bytes as they are on the device, and leaves the page cache as it is: a broker may trust its pages.
-fn copy_from_device(from: &Path, length: u64, to: &mut File) -> io::Result<()> {
-    let direct = system::open_direct(File::options().read(true), from, PAGE_BYTES)?;
-    let mut source = direct.map_or_else(|| File::open(from), Ok)?;
-    let mut buffer = MmapMut::map_anon(COPY_BYTES)?;
-    system::advise_huge_pages(&buffer);
-    let mut copied = 0;
-    while copied < length {
-        let count = source.read(&mut buffer)?;
-        if count == 0 {
-            return Err(io::ErrorKind::UnexpectedEof.into());
+/// Deletes the links of a backup from a data directory.
+pub(crate) fn remove_staging(directory: &Path) {
+    let path = directory.join(STAGING);
+    match fs::remove_dir_all(&path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => {
+            tracing::warn!(path = %path.display(), %error, "cannot delete the temporary files of a backup");
         }
-        to.write_all(&buffer[..count])?;
-        copied += count as u64;
+        _ => {}
     }
-    Ok(())
+}
+
+impl FilePrefix {
+    /// Creates the file as a hard link to `from`, or as a copy of these bytes if the file system has no links.
+    pub(crate) fn link_or_copy_from(&self, from: &Path) -> io::Result<()> {
+        let source = FilePrefix { path: from.to_owned(), bytes: self.bytes };
+        fs::hard_link(from, &self.path).or_else(|_| source.copy(&self.path, &mut |_| Ok(())).map(drop))
+    }
+
+    /// Replaces the file by a copy of these bytes that shares nothing with it.
+    pub(crate) fn replace_by_copy(&self) -> io::Result<()> {
+        let copy = self.path.with_extension("copy");
+        self.copy(&copy, &mut |_| Ok(()))?;
+        fs::rename(&copy, &self.path)
+    }
+
+    /// Copies the bytes as they are on the device, and leaves the page cache as it is: a broker may trust its pages.
+    /// `after_write` gets the copy after each write. Returns the copy, which has the file's mode and time.
+    fn copy(&self, to: &Path, after_write: &mut dyn FnMut(&File) -> io::Result<()>) -> io::Result<File> {
+        let direct = system::open_direct(File::options().read(true), &self.path, PAGE_BYTES)?;
+        let mut source = direct.map_or_else(|| File::open(&self.path), Ok)?;
+        let metadata = source.metadata()?;
+        let mut copy = File::options().write(true).create(true).truncate(true).mode(metadata.mode()).open(to)?;
+        copy.set_permissions(metadata.permissions())?;
+        let mut buffer = MmapMut::map_anon(COPY_BYTES)?;
+        system::advise_huge_pages(&buffer);
+        let mut left = self.bytes;
+        while left > 0 {
+            let count = left.min(source.read(&mut buffer)? as u64);
+            if count == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            copy.write_all(&buffer[..count as usize])?;
+            left -= count;
+            after_write(&copy)?;
+        }
+        // Some network file systems cannot set times, and the copy is complete without.
+        let _ = copy.set_modified(metadata.modified()?);
+        Ok(copy)
+    }
 }
 
 /// The entries of `folder`, except `lost+found`.

@@ -22,6 +22,7 @@ use tokio::sync::oneshot;
 pub use care::{DirCare, PerIo};
 pub use salvage::{SetAsideVerdict, open_repaired};
 
+use super::backups::remove_staging;
 use super::durable::{create_durably, write_durably};
 use super::engine::{Engine, EngineLayout, EngineOptions, MemoryDisk, StorageFailure, UpkeepRules, Write};
 use super::index_loss::IndexLoss;
@@ -365,6 +366,8 @@ impl DataDir {
         let lock = locked.lock.try_clone().map_err(|e| {
             format!("log.dirs: cannot open {shown}: failed to duplicate the file descriptor of its .lock file: {e}")
         })?;
+        // The links of a backup that a crash has interrupted would keep deleted files on the disk.
+        remove_staging(&locked.path);
         let mut engine_options = options.engine.clone();
         if let Some(space) = space_of(&locked.path) {
             // Smaller files let a small volume reclaim space in smaller steps.
@@ -476,9 +479,10 @@ impl DataDir {
         Some(format!("{} {lock}", self.id).bytes().fold(0xcbf2_9ce4_8422_2325, mix))
     }
 
-    /// The stored registration; `None` if there is none, or the directory was restored from a backup. Blocking.
+    /// The stored registration; `None` if there is none, or if the directory may lack acknowledged records because it
+    /// was restored from a backup or its last write was damaged. Blocking.
     pub fn last_registration(&self) -> Result<Option<LastRegistration>, StorageFailure> {
-        if self.path.join(RESTORED).exists() {
+        if self.path.join(RESTORED).exists() || self.home.engine.has_lost_write() {
             return Ok(None);
         }
         let row = self.home.engine.value(Family::State, &keys::broker_epoch())?;
@@ -598,6 +602,11 @@ impl DataDir {
     /// Copies the directory, without the metadata store, to the folder `to`, while writes continue. Blocking.
     pub fn back_up(&self, to: &Path) -> Result<(), String> {
         self.home.engine.back_up(&to.join("records")).map_err(|failure| failure.0)?;
+        self.back_up_identity(to)
+    }
+
+    /// Copies the files that a backup needs beside its records, after those.
+    pub(crate) fn back_up_identity(&self, to: &Path) -> Result<(), String> {
         // Noted after the records were copied, so that it asks for a ring with all of their keys.
         if let Some(ring) = self.log_keys().ring() {
             ring.note().write(to).map_err(|error| error.to_string())?;

@@ -21,7 +21,9 @@ mod stored;
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-pub use following::{FollowerBatches, FollowerRefused, PreparedTruncation, TruncationPlan, is_compacted_beyond};
+pub use following::{
+    FollowerBatches, FollowerRefused, PreparedTruncation, TruncationPlan, is_compacted_beyond, of_internal_topic,
+};
 pub use home::LogHome;
 pub use moving::{Copied, CopyRead, CopyStep, Extent, next_step};
 pub use reading::{

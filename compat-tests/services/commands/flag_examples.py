@@ -205,6 +205,7 @@ ELSEWHERE = {
     "erase --retire-keys --timeout": "storage/restoring/suite.py",
     "encryption rotate --topic": "storage/erasure/cases_kills.py",
     "encryption rotate-root --restarted": "storage/erasure/cases_syncs.py",
+    "restore --allow-damage": "storage/sick-disks/test_backups.py",
     "restore-topic --key-ring": "storage/encryption/operator_cases.py",
     "export --key-ring": "storage/encryption/operator_cases.py",
     "verify --key-ring --without-keys": "storage/encryption/operator_cases.py",

@@ -1,6 +1,5 @@
 """A steady load overwrites dead value files, and is written once if sorting would gain nothing."""
 
-import struct
 from pathlib import Path
 
 import pytest
@@ -8,25 +7,10 @@ from traffic import MIB, create, produce, running
 
 from bench import replay
 from harness.gauges import io_of
+from harness.sick_disk import last_group
 
-REUSED, GROUP = b"OVR3", b"OVG2"
-FILE_HEADER_BYTES = 16
-# Magic, flags, position, unsynced bytes, bytes of values and of rows, checksum.
-GROUP_HEADER = struct.Struct(">4sBQIIII")
-PADDED, BLOCK = 4, 4096
+REUSED = b"OVR3"
 DAMAGED = "truncating the last write in the value log, because it is probably damaged"
-
-
-def last_group(content: bytes) -> range:
-    """The bytes of the last write group. The old groups behind it begin elsewhere."""
-    found = range(0)
-    at = FILE_HEADER_BYTES
-    while True:
-        magic, flags, position, _, values, rows, _ = GROUP_HEADER.unpack_from(content, at)
-        if (magic, position) != (GROUP, at):
-            return found
-        found = range(at, at + GROUP_HEADER.size + values + rows)
-        at = -(-found.stop // BLOCK) * BLOCK if flags & PADDED else found.stop
 
 
 @pytest.mark.parametrize("is_flipped", [False, True], ids=["intact", "flipped"])
@@ -51,6 +35,7 @@ def test_startup_tells_a_flipped_bit_from_old_bytes(tmp_path: Path, is_flipped: 
             file.write(bytes([byte ^ is_flipped]))
         node.start()
         assert (DAMAGED in node.log.read_text()) == is_flipped
+        assert ("recovering from an unclean leader election" in node.log.read_text()) == is_flipped
 
 
 def test_consumed_batches_are_written_once_while_retention_deletes(tmp_path: Path) -> None:

@@ -172,7 +172,13 @@ impl<'a> DirectorySearch<'a> {
     ) -> Result<(), String> {
         let passed = |bytes| _ = read_bytes.fetch_add(bytes, Ordering::Relaxed);
         let end = if self.has_namesakes() { Offset::MAX } else { self.claim.widest.end() };
-        for file in files_below(&self.path.join("records")).map_err(|error| error.to_string())? {
+        let mut files = files_below(&self.path.join("records")).map_err(|error| error.to_string())?;
+        // A broker that was killed during a backup has links to older files until its next startup.
+        let staged = self.path.join(ottla_storage::backups::STAGING).join("records");
+        if staged.exists() {
+            files.extend(files_below(&staged).map_err(|error| error.to_string())?);
+        }
+        for file in files {
             let mut suspects = Vec::new();
             let mut visit = |header: &BatchHeader, stored: Bytes| {
                 if !live.contains(&mark_of(header)) {

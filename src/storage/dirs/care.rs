@@ -33,6 +33,16 @@ impl DirCare<'_> {
         self.0.engine().set_stalled((stalled.writes, stalled.reads));
     }
 
+    /// True if a startup has discarded a damaged write that may have been acknowledged. Blocking.
+    pub fn has_lost_write(self) -> bool {
+        self.0.engine().has_lost_write()
+    }
+
+    /// Call it once the broker has registered, and has recovered what it can from other replicas. Blocking.
+    pub fn forget_lost_write(self) {
+        self.0.engine().forget_lost_write();
+    }
+
     /// False if a small read returns an I/O error, which is counted. Blocking.
     pub fn can_read(self) -> bool {
         matches!(self.0.holder, Holder::Memory(_)) || self.0.engine().can_read()

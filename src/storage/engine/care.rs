@@ -47,6 +47,16 @@ impl Engine {
         write()
     }
 
+    /// True if recovery has discarded a write that may have been acknowledged, or if that cannot be determined.
+    pub(crate) fn has_lost_write(&self) -> bool {
+        self.0.store.values.has_lost_write().unwrap_or(true)
+    }
+
+    /// After a failure, the next startup reports the loss again.
+    pub(crate) fn forget_lost_write(&self) {
+        let _ = self.0.store.values.forget_lost_write();
+    }
+
     pub(crate) fn syncs_commits(&self) -> bool {
         self.0.store.options.sync
     }

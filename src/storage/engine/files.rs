@@ -22,7 +22,6 @@ use super::scheduler::{IoScheduler, ScheduledFile};
 use super::value_format::{self, COMPLETE, DRAFT, FileNumber, SEALED, SPARE, VALUES, folder_of, path_in, path_of};
 use super::verifications::VALID_MAX;
 use super::watched_file::{ReadWatch, WatchedFile};
-use crate::backups;
 use ottla_base::env::Env;
 
 /// The most files that stay open without a reader.
@@ -50,7 +49,7 @@ pub(super) struct DataFiles {
     folder: PathBuf,
     direct: bool,
     open: Mutex<OpenFiles>,
-    /// Held while a file is added or removed, and during a backup.
+    /// Held while a file is added or removed, and while a backup links the files.
     names: Mutex<()>,
     watch: Arc<ReadWatch>,
 }
@@ -169,6 +168,11 @@ impl DataFiles {
         Some(file)
     }
 
+    /// True if a backup has a hard link to the file, so that deleting it would free no space.
+    pub(super) fn is_linked(&self, number: FileNumber) -> bool {
+        self.disk.open(&self.path(number), OpenMode::Cached).and_then(|file| file.is_linked()).unwrap_or(false)
+    }
+
     /// A number that changes whenever a file is read.
     pub(super) fn uses(&self) -> u64 {
         self.open.lock().uses
@@ -260,13 +264,6 @@ impl DataFiles {
             );
         }
         Ok(())
-    }
-
-    /// Hard-links every sealed file into the folder `records` at `to`, or copies it across file systems.
-    pub(super) fn back_up_sealed(&self, to: &Path) -> io::Result<()> {
-        let numbers = value_format::list(&*self.disk, &folder_of(&self.folder, SEALED), COMPLETE)?;
-        let mut numbers = numbers.into_iter().map(|number| number | SEALED);
-        numbers.try_for_each(|number| backups::link_or_copy(&self.path(number), &path_of(to, number)))
     }
 
     /// Has every block verified again before it is sent, also by the responses that have a range of it.

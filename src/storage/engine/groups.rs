@@ -5,7 +5,7 @@
 //! torn write and only a note, unless changing one byte of its header makes it valid: then that byte was corrupted. A
 //! last group that was written over zeros and lacks a sector is also a note, unless one changed byte explains its
 //! checksum. So is a broken group that no later one knows to have been synced, and the last group of a reused file,
-//! unless one flipped bit explains it. The old bytes behind that are nothing at all.
+//! unless one small change explains it. The old bytes behind that are nothing at all.
 
 use std::io;
 use std::ops::Range;
@@ -27,6 +27,9 @@ use crate::findings::Finding;
 const SECTOR: usize = 512;
 /// How far behind a broken group the old bytes of a reused file are searched for a valid one.
 const SEARCHED_BYTES_MAX: u64 = 32 << 20;
+/// In a reused file, any changed byte of a group up to this size counts as damage. In a larger one only a flipped bit
+/// does, because a torn write would too often look like a changed byte.
+const SMALL_GROUP_BYTES: u64 = 64 << 10;
 const LAST_GROUP_DAMAGED: &str = "the most recently written data in this file is corrupt (checksum mismatch)";
 
 /// The position and size of a valid group.
@@ -174,7 +177,7 @@ impl StoredFile {
             let was_in_flight = self.next_group(at + 1, salt, &|group| group.synced_before.is_some())?.is_some();
             return Ok((was_in_flight && self.synced_behind(at, salt)?.is_none()).then_some(Some(note)));
         }
-        if self.is_reused() && self.has_flipped_bit(at, salt)? {
+        if self.is_reused() && self.has_small_change(at, salt)? {
             return Ok(Some(Some(Finding::damage(&self.path, Some(at), LAST_GROUP_DAMAGED))));
         }
         let group = ValueGroup::of_header(&self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?, at);
@@ -182,9 +185,9 @@ impl StoredFile {
         Ok(has_old_bytes.then(|| group.map(|_| note)))
     }
 
-    /// True if a group at `at` is one bit away from a valid one that zeros fill up to its last block. Old bytes cannot
-    /// be told from missing sectors, so other damage to it looks like a torn write.
-    fn has_flipped_bit(&self, at: u64, salt: u32) -> io::Result<bool> {
+    /// True if a group at `at` is one bit or byte away from a valid one that zeros fill up to its last block. Old bytes
+    /// cannot be told from missing sectors, so other damage to it looks like a torn write.
+    fn has_small_change(&self, at: u64, salt: u32) -> io::Result<bool> {
         let stored = self.read(at, (self.length - at).min(HEADER_BYTES as u64) as usize)?;
         for flipped in std::iter::once(None).chain((0..8 * stored.len()).map(Some)) {
             let mut header = stored.clone();
@@ -198,6 +201,7 @@ impl StoredFile {
             let flips = u32::from(flipped.is_some()) + padding.iter().map(|byte| byte.count_ones()).sum::<u32>();
             let read = || self.read(at, (group.summed_end() - at) as usize);
             let is_explained = match flips {
+                0 if end - at <= SMALL_GROUP_BYTES => changed_byte(&read()?, salt, |_| true).is_some(),
                 0 => changed_byte(&read()?, salt, u32::is_power_of_two).is_some(),
                 1 => is_whole(&header, &read()?[HEADER_BYTES..], salt),
                 _ => false,

@@ -61,6 +61,7 @@ mod scheduler;
 mod scrubbing;
 mod sealed_file;
 mod small_store;
+mod snapshot;
 mod store;
 mod tail_reads;
 mod upkeep;
@@ -74,7 +75,7 @@ mod write;
 mod writers;
 
 use std::collections::BTreeSet;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
@@ -82,6 +83,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use parking_lot::Mutex;
 
+use super::backups::FilePrefix;
 use super::durable::create_durably;
 use super::keys::{Family, Key, LogNumber};
 use super::log_keys::LogKeys;
@@ -140,6 +142,14 @@ struct EngineState {
 /// The engine of one data directory. Cheap to clone.
 #[derive(Clone)]
 pub struct Engine(Arc<EngineState>);
+
+/// Takes a snapshot of all `engines` at one instant, each into its folder: see `snapshot::link`.
+pub(crate) fn link_snapshot(engines: &[(&Engine, PathBuf)]) -> Result<Vec<FilePrefix>, StorageFailure> {
+    if engines.iter().any(|(engine, _)| !engine.0.has_threads) {
+        return Err(StorageFailure("an in-memory disk cannot be backed up".into()));
+    }
+    snapshot::link(&Vec::from_iter(engines.iter().map(|(engine, to)| (&*engine.0.store, to))))
+}
 
 impl Engine {
     /// Opens or creates the files in `directory` and starts its lane.
@@ -331,11 +341,17 @@ impl Engine {
         let EngineState { env, lane, store, has_threads, upkeep, figures, .. } = &*self.0;
         let mut upkeep = upkeep.lock().await;
         if lane.is_closed() || lane.failure().is_some() {
+            store.maintenance.finish();
             return Ok(false);
         }
         let mut work = Work { env, lane, store, rules, figures, has_thread: *has_threads, class: IoClass::Reclaim };
         figures.lock().is_running = true;
+        store.maintenance.begin();
         let outcome = upkeep.run(&mut work, &self.0.unsorted_bytes).await;
+        match &outcome {
+            Ok(_) => store.maintenance.finish(),
+            Err(failure) => store.maintenance.fail(failure),
+        }
         let unsorted_bytes = self.0.unsorted_bytes.load(Ordering::Relaxed);
         figures.lock().is_running = outcome == Ok(true) || (unsorted_bytes > 0 && !rules.is_short_of_space);
         outcome
@@ -398,10 +414,8 @@ impl Engine {
 
     /// Copies all completed writes to the folder `to`, while writes continue. Blocking.
     pub fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
-        match self.0.has_threads {
-            true => self.0.store.back_up(to),
-            false => Err(StorageFailure("an in-memory disk cannot be backed up".into())),
-        }
+        let growing = link_snapshot(&[(self, to.to_owned())])?;
+        growing.iter().try_for_each(FilePrefix::replace_by_copy).map_err(write::io_failed("backup"))
     }
 
     /// Writes what is queued and stops the lane; with `wait`, blocks until all background work has stopped.

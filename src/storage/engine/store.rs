@@ -38,7 +38,7 @@ use super::value_format::{FILE_HEADER_BYTES, Position, SEALED_FOLDER, VALUES_FOL
 use super::values::{NewGroup, ValueLog};
 use super::write::{StorageFailure, Write, io_failed};
 use crate::keys::{self, Family};
-use ottla_base::env::Env;
+use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::memory::sorting_bytes;
 
 /// Rows are flushed after this many bytes of commits. That bounds what recovery has to replay.
@@ -76,6 +76,7 @@ pub(super) struct Store {
     pub held: HeldValues,
     pub tail_reads: TailReads,
     pub capacity: Mutex<SortCapacity>,
+    pub maintenance: SupervisedProgress,
     /// Signalled when a value file is closed.
     pub rolled: Notify,
     /// Sealing may write packed rows; it had to do without them.
@@ -159,6 +160,7 @@ impl Store {
             held: HeldValues::new(file_bytes, capacity.hold_limits(0.0)),
             tail_reads: TailReads::new(),
             capacity: Mutex::new(capacity),
+            maintenance: SupervisedProgress::new(env, format!("storage maintenance in {}", folder.display())),
             rolled: Notify::new(),
             may_pack: AtomicBool::new(false),
             is_packing_wanted: AtomicBool::new(false),
@@ -371,19 +373,18 @@ impl Store {
         self.appended_bytes() + self.files.uses()
     }
 
-    /// Copies everything published so far to the folder `to`.
-    pub(super) fn back_up(&self, to: &Path) -> Result<(), StorageFailure> {
-        let _unchanged = self.files.hold();
+    /// Creates the folder `records` of a backup at `to`, with the rows of all published commits.
+    pub(super) fn checkpoint(&self, to: &Path) -> Result<(), StorageFailure> {
         // A checkpoint flushes rows, which must not point to unsynced batches.
-        let unpublished = (!self.options.sync).then(|| self.pending.lock());
+        let _paused = (!self.options.sync).then(|| self.pause_publishing());
         self.values.sync().map_err(io_failed("value log"))?;
         let folders = [VALUES_FOLDER, SEALED_FOLDER].map(|name| to.join(name));
         folders.iter().try_for_each(std::fs::create_dir_all).map_err(io_failed("backup"))?;
-        self.rows.checkpoint(&to.join("rows"))?;
-        // A commit is in the rows a moment before it counts as published.
-        drop(unpublished.unwrap_or_else(|| self.pending.lock()));
-        // Recovery replays the commits after the checkpoint's position, so the copy may end at any later commit.
-        self.values.back_up(&folders[0]).map_err(io_failed("cannot back up the active data files (value log)"))?;
-        self.files.back_up_sealed(to).map_err(io_failed("cannot back up the data files"))
+        self.rows.checkpoint(&to.join("rows"))
+    }
+
+    /// While the result is held, no commit is published, and so none is acknowledged.
+    pub(super) fn pause_publishing(&self) -> impl Sized {
+        self.pending.lock()
     }
 }

@@ -18,8 +18,7 @@
 mod preallocation;
 
 use std::collections::BTreeMap;
-use std::fs::OpenOptions;
-use std::io::{self, Write as _};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -29,8 +28,8 @@ use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use self::preallocation::Preallocation;
-use super::direct::{self, Appender, LARGE_PAGE};
-use super::disk::{Disk, DiskFile, OpenMode};
+use super::direct::{self, Appender};
+use super::disk::{Disk, DiskFile, OpenMode, unless_missing};
 use super::full::{Failure, Shortage, is_full, unless_full};
 use super::groups::StoredFile;
 use super::options::EngineOptions;
@@ -40,12 +39,14 @@ use super::value_format::{
 };
 use super::volume::BLOCK;
 use super::write::{CORRUPT, StorageFailure};
-use crate::backups;
 use crate::findings::{Finding, Severity};
 use crate::keys::LogNumber;
 use ottla_base::env::Env;
 use ottla_base::sabotage;
 use ottla_records::checksum::continued_over_batch;
+
+/// An empty file in the folder of the value log: recovery has truncated a group that may have been acknowledged.
+const LOST_WRITE: &str = "lost-write";
 
 /// A value to be appended.
 pub(super) struct NewValue {
@@ -205,7 +206,12 @@ impl ValueLog {
                 disk.sync_folder(folder)?;
             }
             let stored = StoredFile::open(&*disk, folder, number)?;
-            let end = replay(&stored, if number == from.file { from.at } else { 0 }, written.as_deref(), apply)?;
+            let mark_loss = || {
+                disk.open(&folder.join(LOST_WRITE), OpenMode::Write(false))?.sync()?;
+                disk.sync_folder(folder)
+            };
+            let begin = if number == from.file { from.at } else { 0 };
+            let end = replay(&stored, begin, written.as_deref(), &mark_loss, apply)?;
             if end > FILE_HEADER_BYTES as u64 {
                 let file = UnsealedFile { number, bytes: end, values_bytes: None, begun: env.now(), before: 0 };
                 unsealed.insert(number, file);
@@ -228,6 +234,16 @@ impl ValueLog {
             is_saturated: AtomicBool::new(false),
             disk_bytes: AtomicU64::new(0),
         })
+    }
+
+    /// True if a startup has truncated a damaged group, until [`ValueLog::forget_lost_write`].
+    pub(super) fn has_lost_write(&self) -> io::Result<bool> {
+        Ok(unless_missing(self.disk.open(&self.folder.join(LOST_WRITE), OpenMode::Cached))?.is_some())
+    }
+
+    pub(super) fn forget_lost_write(&self) -> io::Result<()> {
+        unless_missing(self.disk.remove(&self.folder.join(LOST_WRITE)))?
+            .map_or(Ok(()), |()| self.disk.sync_folder(&self.folder))
     }
 
     /// True if [`ValueLog::roll`] must come before the next group.
@@ -454,34 +470,15 @@ impl ValueLog {
         let mut spares = self.spares.lock();
         (!spares.is_empty()).then(|| spares.remove(0))
     }
-
-    /// Hard-links every closed file into the folder `to`, or copies it across file systems. Copies the published part
-    /// of the last file. No file may be deleted meanwhile.
-    pub(super) fn back_up(&self, to: &Path) -> io::Result<()> {
-        let end = self.end();
-        let numbers = value_format::list(&*self.disk, &self.folder, VALUES)?;
-        for number in numbers.into_iter().filter(|number| *number < end.file) {
-            backups::link_or_copy(&path_in(&self.folder, number, VALUES), &path_in(to, number, VALUES))?;
-        }
-        if end.at == 0 {
-            return Ok(());
-        }
-        // Buffered and direct I/O must not be mixed on a file that is written.
-        let source = self.disk.open(&path_in(&self.folder, end.file, VALUES), OpenMode::Read(self.options.direct))?;
-        let mut copy = OpenOptions::new().write(true).create_new(true).open(path_in(to, end.file, VALUES))?;
-        for at in (0..end.at).step_by(LARGE_PAGE) {
-            copy.write_all(&direct::read_exact(&*source, at, (end.at - at).min(LARGE_PAGE as u64) as usize)?)?;
-        }
-        Ok(())
-    }
 }
 
 /// Replays the valid groups from `begin` on and returns where they end. The last file comes with a handle for writing,
-/// and is truncated there if other bytes follow.
+/// and is truncated there if other bytes follow. If those are damaged rather than torn, `mark_loss` is called first.
 fn replay(
     file: &StoredFile,
     begin: u64,
     last: Option<&dyn DiskFile>,
+    mark_loss: &dyn Fn() -> io::Result<()>,
     apply: &mut dyn FnMut(&[u8]) -> io::Result<()>,
 ) -> io::Result<u64> {
     let name = file.path.file_name().unwrap_or_default().to_string_lossy();
@@ -521,6 +518,7 @@ fn replay(
     if let Some(Finding { severity: Severity::Damage, what, .. }) = finding {
         tracing::error!(file = %name, from = at, reason = what, "truncating the last write in the value log, because \
             it is probably damaged: its records may have been acknowledged");
+        mark_loss()?;
     } else if !file.is_reused() {
         tracing::warn!(file = %name, from = at, to = file.length, "truncating a torn write in the value log (the data \
             files that receive new records)");

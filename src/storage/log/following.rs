@@ -40,7 +40,10 @@ pub enum FollowerRefused {
 }
 
 /// Complete batches from a leader, validated but not yet compared with the log.
-pub struct FollowerBatches(Vec<(BatchHeader, Bytes, Option<EndMarker>)>);
+pub struct FollowerBatches {
+    all: Vec<(BatchHeader, Bytes, Option<EndMarker>)>,
+    is_internal: bool,
+}
 
 impl FollowerBatches {
     /// Splits and validates fetched bytes. Batches with a leader epoch after `epoch`, that of the fetch, are dropped
@@ -75,13 +78,13 @@ impl FollowerBatches {
             (end, newest) = (header.next_offset(), header.leader_epoch);
             sound.push((header, batch, marker));
         }
-        Ok(FollowerBatches(sound))
+        Ok(FollowerBatches { all: sound, is_internal: false })
     }
 
     /// Takes erased records out of them.
     pub fn without(mut self, erasures: &Erasures) -> Result<FollowerBatches, FollowerRefused> {
         let unsound = |error: BatchError| FollowerRefused::Unsound(error.to_string());
-        for (header, batch, _) in self.0.iter_mut().filter(|(_, batch, _)| erasures.may_change(batch)) {
+        for (header, batch, _) in self.all.iter_mut().filter(|(_, batch, _)| erasures.may_change(batch)) {
             if let Some(filtered) = erasures.filter(batch, &mut Default::default()).map_err(unsound)? {
                 (*header, *batch) = (BatchHeader::parse(&filtered).map_err(unsound)?, filtered);
             }
@@ -90,17 +93,17 @@ impl FollowerBatches {
     }
 
     pub fn is_empty(&self) -> bool {
-        self.0.is_empty()
+        self.all.is_empty()
     }
 
     /// The offset after the last one.
     pub fn end(&self) -> Option<Offset> {
-        self.0.last().map(|(header, ..)| header.next_offset())
+        self.all.last().map(|(header, ..)| header.next_offset())
     }
 
     /// Bytes of all of them.
     pub fn bytes(&self) -> u64 {
-        self.0.iter().map(|(_, batch, _)| batch.len() as u64).sum()
+        self.all.iter().map(|(_, batch, _)| batch.len() as u64).sum()
     }
 }
 
@@ -138,15 +141,18 @@ impl PartitionLog {
         (high_watermark, now_ms, chunk_ms_max): (Offset, WallMillis, i64),
         done: impl FnOnce(Result<(), StorageFailure>) + Send + 'static,
     ) -> Result<Offset, FollowerRefused> {
-        let Some((first, ..)) = batches.0.first() else { return Ok(self.state.log_end) };
+        let Some((first, ..)) = batches.all.first() else { return Ok(self.state.log_end) };
         if self.home.engine.failure().is_some() {
             return Err(FollowerRefused::Storage(ErrorCode::KafkaStorageError));
         }
         self.check_fit(first)?;
-        self.home.check_space(AppendOrigin::Replication).map_err(FollowerRefused::Storage)?;
+        // What the leader may write into the reserve, its followers may too.
+        let is_from_coordinator = batches.is_internal || batches.all.iter().all(|(.., marker)| marker.is_some());
+        let origin = if is_from_coordinator { AppendOrigin::Coordinator } else { AppendOrigin::Replication };
+        self.home.check_space(origin).map_err(|_| FollowerRefused::Storage(ErrorCode::KafkaStorageError))?;
         let key = self.wanted_key().map_err(FollowerRefused::Storage)?;
         let (mut write, mut producers, mut epochs_changed) = (Write::new(), BTreeSet::new(), false);
-        for (header, batch, marker) in &batches.0 {
+        for (header, batch, marker) in &batches.all {
             // A slice would keep the whole response in memory, with the batches of other directories.
             let batch = self.unshared(batch.clone(), key.as_ref()).freeze();
             if header.base_offset > self.state.log_end && !self.compacted {
@@ -334,6 +340,11 @@ impl PartitionLog {
             write.put(Family::State, keys::of_log(RowKind::Cleaned, self.number), state::encode_cleaned(to));
         }
     }
+}
+
+/// Marks batches as those of an internal topic, which may use half of the disk reserve.
+pub fn of_internal_topic(batches: FollowerBatches) -> FollowerBatches {
+    FollowerBatches { is_internal: true, ..batches }
 }
 
 /// True if compaction may have removed records for the sake of those from `offset` on.

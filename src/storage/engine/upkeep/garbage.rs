@@ -42,8 +42,11 @@ pub(super) fn expires_soon(row: &FileRow, now_ms: WallMillis) -> bool {
 impl GarbageJudge<'_> {
     /// `None` if the file is left alone.
     pub(super) fn reason(&self, row: &FileRow) -> Option<RewriteReason> {
-        let is_late = self.has_passed(row.dead_since_ms, self.rules.reclaim_delay_max);
-        self.reason_of_space(row).into_iter().chain(is_late.then_some(RewriteReason::Late)).min()
+        self.reason_of_space(row).into_iter().chain(self.is_late(row).then_some(RewriteReason::Late)).min()
+    }
+
+    pub(super) fn is_late(&self, row: &FileRow) -> bool {
+        self.has_passed(row.dead_since_ms, self.rules.reclaim_delay_max)
     }
 
     fn has_passed(&self, since_ms: WallMillis, time: Duration) -> bool {

@@ -28,6 +28,8 @@ use ottla_base::ids::WallMillis;
 const ALLOWANCE_SHARE: u64 = 32;
 /// The longest time after which a file is tried again that could not be rewritten.
 const POSTPONED_MS_MAX: u64 = 120_000;
+/// The shortest time after which a file is checked again that a backup has a link to.
+const LINKED_PAUSE_MS: i64 = 2000;
 /// The most files that are rewritten together.
 const REWRITTEN_FILES_MAX: usize = 64;
 /// The shortest pause after which sealing, or the load that kept files from being sorted, counts as ended.
@@ -225,6 +227,12 @@ impl UpkeepSchedule {
                 false => bytes + read_bytes <= job_bytes,
             };
             if is_chosen && fits && files.len() < REWRITTEN_FILES_MAX {
+                if !is_purged(file) && is_kept_by_backup(work, ledger, *file, judge.is_late(row)) {
+                    // The more such files there are, the less often each is checked.
+                    let pause_ms = LINKED_PAUSE_MS + 10 * self.postponed.len() as i64;
+                    self.postponed.insert(*file, (judge.now_ms + pause_ms, IoClass::Reclaim));
+                    continue;
+                }
                 self.spent += if is_optional { row.live } else { 0 };
                 judge.dead_bytes = judge.dead_bytes.saturating_sub(row.dead());
                 bytes += read_bytes;
@@ -247,7 +255,6 @@ impl UpkeepSchedule {
         let has_room = is_idle && !work.is_saturated() && !work.has_busy_readers();
         let (now, quiet) = (work.env.now(), work.rules.seal_delay.max(QUIET_MIN));
         let bytes_max = if work.is_saturated() { work.file_bytes() / 4 } else { job_bytes_max(work) };
-        let is_allowed = |file: FileNumber| !self.postponed.contains_key(&file);
         if std::mem::take(&mut ledger.has_new_fragments) {
             self.last_fragment = Some(now);
         }
@@ -255,7 +262,10 @@ impl UpkeepSchedule {
             ledger.changed_tiers.extend(ledger.fragments.values().map(Fragment::tier));
             self.merge_bytes_tried = bytes_max;
         }
+        let is_allowed =
+            |ledger: &Ledger, file| !self.postponed.contains_key(&file) && !work.is_costly_to_copy(ledger, file);
         while let Some(&tier) = ledger.changed_tiers.first() {
+            let is_allowed = |file| is_allowed(ledger, file);
             if let Some((files, _)) = files_to_merge(work, ledger, (MergeScope::Tier(tier), &is_allowed), bytes_max)? {
                 return Ok(files);
             }
@@ -265,6 +275,7 @@ impl UpkeepSchedule {
         if !has_room {
             return Ok(Vec::new());
         }
+        let is_allowed = |file| is_allowed(ledger, file);
         if self.last_fragment.is_some_and(|last| now >= last + quiet * 3 / 2) {
             let bytes_max = bytes_max.min((2 * work.file_bytes()).saturating_sub(self.spent));
             if let Some((files, bytes)) = files_to_merge(work, ledger, (MergeScope::All, &is_allowed), bytes_max)? {
@@ -279,6 +290,13 @@ impl UpkeepSchedule {
         let unsorted = if is_calm { files_to_sort(work, ledger, &is_allowed) } else { Vec::new() };
         Ok(if unsorted.is_empty() { self.files_to_rewrite(work, ledger, true) } else { unsorted })
     }
+}
+
+/// True if a file is not rewritten because a backup has a link to it: the copy would take space, and free none. A file
+/// that `is_late` is rewritten while the disk has space to spare, and a damaged one in any case.
+fn is_kept_by_backup(work: &Work<'_>, ledger: &Ledger, file: FileNumber, is_late: bool) -> bool {
+    let files = &work.store.files;
+    !files.damage().contains(file) && if is_late { work.is_costly_to_copy(ledger, file) } else { files.is_linked(file) }
 }
 
 /// The most bytes of one rewrite. Sealing waits for it, so the batches that arrive meanwhile must fit into memory.

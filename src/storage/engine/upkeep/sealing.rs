@@ -99,7 +99,8 @@ impl SealingWindow {
         // Batches that live close to the deadline for reclaiming would be rewritten anyway, and are often replayed.
         let consumed_bytes = |(log, bytes): (&LogNumber, &u64)| {
             let lifetime = lifetimes.get(log)?.at_rate(work.write_rate_of(*bytes, window_bytes));
-            let is_brief = (0..=work.rules.reclaim_delay_max.as_millis() as i64 / 4 * 3).contains(&lifetime.retention_ms);
+            let is_brief =
+                (0..=work.rules.reclaim_delay_max.as_millis() as i64 / 4 * 3).contains(&lifetime.retention_ms);
             is_brief.then_some(work.store.tail_reads.take(*log, *bytes))
         };
         let placing = Placing {
@@ -113,7 +114,8 @@ impl SealingWindow {
         };
         let plan = |file: &UnsealedFile| {
             let shares = holdings.shares.remove(&file.number).unwrap_or_default();
-            let placement = match ledger.unreadable.contains(&file.number) && !shares.is_empty() {
+            let is_costly = || ledger.sealing.is_converted && work.is_costly_to_copy(ledger, file.number);
+            let placement = match !shares.is_empty() && (ledger.unreadable.contains(&file.number) || is_costly()) {
                 true => FilePlacement::InPlace { reason: StayReason::Needless, copied: BTreeSet::new() },
                 false => placing.place(&shares, &sources.held[&file.number]),
             };

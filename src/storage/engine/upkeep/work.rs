@@ -210,6 +210,13 @@ impl Work<'_> {
         self.rules.sort_bytes.clamp(self.file_bytes(), 8 * self.file_bytes()).min(self.rules.room_bytes)
     }
 
+    /// True if a backup has a link to `file`, and the disk cannot spare the space for a second copy of its batches. The
+    /// free space above the reserve must be at least a quarter of the stored bytes.
+    pub(super) fn is_costly_to_copy(&self, ledger: &Ledger, file: FileNumber) -> bool {
+        let is_tight = self.rules.is_short_of_space || self.rules.room_bytes < ledger.stored_bytes / 8;
+        is_tight && self.store.files.is_linked(file)
+    }
+
     pub(super) fn note_rows(&self, rows: usize) {
         self.figures.lock().rows_read += rows as u64;
     }
@@ -250,6 +257,7 @@ impl Work<'_> {
 
     /// Fails once the engine is closed. On a simulated disk, where I/O takes no time, other tasks get their turn here.
     pub(super) async fn end_step(&mut self) -> Result<(), StorageFailure> {
+        self.store.maintenance.advance();
         if !self.has_thread {
             self.env.sleep(Duration::from_millis(self.env.random_below(8))).await;
         }

@@ -70,7 +70,7 @@ fn path(root: &Path) -> PathBuf {
 }
 
 fn cut(root: &Path, length: u64) {
-    OpenOptions::new().write(true).open(path(root)).unwrap().set_len(length).unwrap();
+    fs::OpenOptions::new().write(true).open(path(root)).unwrap().set_len(length).unwrap();
 }
 
 fn values_of(group: u8) -> [Bytes; 3] {
@@ -223,7 +223,7 @@ fn a_deleted_file_is_emptied_or_reused_unless_a_backup_or_a_reader_has_it() {
         log.append(&[], &[]);
         let (watched, is_used) = (File::open(path(&folder)).unwrap(), has_backup || has_reader);
         if has_backup {
-            log.back_up(backup.path()).unwrap();
+            fs::hard_link(path(&folder), backup.path().join("link")).unwrap();
         }
         let files = DataFiles::new(Arc::new(KernelDisk), root.path(), true, IoScheduler::new(&Env::real(), false), 0);
         let _reader = files.get(1).unwrap().filter(|_| has_reader);

@@ -372,7 +372,7 @@ fn batch(base: Offset, epoch: LeaderEpoch, records: usize) -> Bytes {
 
 fn refused(batches: &[Bytes], epoch: LeaderEpoch) -> String {
     match FollowerBatches::check(batches.concat().into(), epoch) {
-        Ok(sound) => format!("{} taken", sound.0.len()),
+        Ok(sound) => format!("{} taken", sound.all.len()),
         Err(refused) => format!("{refused:?}"),
     }
 }

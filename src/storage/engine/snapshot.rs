@@ -1,0 +1,37 @@
+//! A snapshot of several engines at one instant, made of hard links.
+//!
+//! Invariant: the snapshot is what a power cut would leave. If it has a write, it has every write that was acknowledged
+//! before that one began, in whichever directory.
+
+use std::path::PathBuf;
+
+use super::store::Store;
+use super::value_format::{SEALED, path_of};
+use super::write::{StorageFailure, io_failed};
+use crate::backups::{self, FilePrefix};
+
+/// Fills one new folder `records` for each engine. Returns the links to the value files that are still being written,
+/// with the part of each that belongs to the snapshot. Blocking; no file is added or removed meanwhile.
+pub(super) fn link(directories: &[(&Store, &PathBuf)]) -> Result<Vec<FilePrefix>, StorageFailure> {
+    let stores = || directories.iter().copied();
+    let _unchanged: Vec<_> = stores().map(|(store, _)| store.files.hold()).collect();
+    stores().try_for_each(|(store, to)| store.checkpoint(to))?;
+    // Recovery replays the commits after a checkpoint, so the snapshot may end at any later commit.
+    let paused: Vec<_> = stores().map(|(store, _)| store.pause_publishing()).collect();
+    let ends: Vec<_> = stores().map(|(store, _)| store.values.end()).collect();
+    drop(paused);
+    let failed = io_failed("cannot back up the data files");
+    let mut growing = Vec::new();
+    for ((store, to), end) in stores().zip(ends) {
+        for file in store.files.list().map_err(&failed)? {
+            if file & SEALED != 0 || file < end.file {
+                backups::link_or_copy(&store.files.path(file), &path_of(to, file)).map_err(&failed)?;
+            } else if file == end.file {
+                let link = FilePrefix { path: path_of(to, file), bytes: end.at };
+                link.link_or_copy_from(&store.files.path(file)).map_err(&failed)?;
+                growing.push(link);
+            }
+        }
+    }
+    Ok(growing)
+}
