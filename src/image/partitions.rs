@@ -16,6 +16,8 @@ pub mod directory {
     pub const LOST: KafkaUuid = KafkaUuid(1);
     /// The replica is older than the knowledge of directories.
     pub const MIGRATING: KafkaUuid = KafkaUuid(2);
+    /// Among the cordoned directories of a broker: all its directories are full. Older versions ignore it.
+    pub const ALL_FULL: KafkaUuid = KafkaUuid(99);
 
     /// True for an id that no directory may have.
     pub fn is_reserved(id: KafkaUuid) -> bool {

@@ -22,7 +22,7 @@ pub struct CleanerFigures {
 }
 
 impl CleanerFigures {
-    /// Partitions that are not compacted any more, because that failed.
+    /// Partitions whose last compaction failed.
     pub fn uncleanable(&self) -> BTreeSet<TopicIdPartition> {
         self.uncleanable.lock().clone()
     }

@@ -8,16 +8,18 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use kafka_protocol::messages::FetchRequest;
 use tokio::sync::oneshot;
 
 use super::disk_health::{DirectoryFault, DiskHealth, RepairFailure, SkipRequest};
 use super::log_dirs::absolute;
 use super::partition::Partition;
+use super::private_fields;
 use super::registry::Partitions;
-use super::repairs::{RETRY_PAUSE, Repairs};
+use super::repairs::{RETRY_PAUSE, Repairs, log_ends};
 use super::stall_watch::StallWatch;
-use ottla_base::env::{Env, spawn_vital};
-use ottla_base::ids::{Offset, TopicIdPartition};
+use ottla_base::env::{Env, SupervisedProgress, spawn_vital};
+use ottla_base::ids::{BrokerId, Offset, TopicIdPartition};
 use ottla_config::{Config, later_settings};
 use ottla_metadata::Metadata;
 use ottla_peer::Connector;
@@ -95,6 +97,17 @@ impl<'a> DiskCare<'a> {
         }
     }
 
+    /// Recovers a damaged last write from other replicas. Call it between registration and unfencing.
+    pub async fn complete_logs(self, connector: &Connector, metadata: &Metadata, config: &Config) {
+        Box::pin(log_ends::complete_logs(self.0, metadata, connector, config)).await;
+    }
+
+    /// True if every online directory is full.
+    pub fn is_full(self) -> bool {
+        let full_directories = &self.health().full_directories;
+        self.0.log_dirs().online().all(|directory| full_directories.rejects(self.0.node(), directory.id, ""))
+    }
+
     pub fn report(self) -> DiskReport {
         let (health, open, mut report) = (self.health(), &self.0.log_dirs().open, DiskReport::default());
         for directory in open {
@@ -160,6 +173,13 @@ impl<'a> DiskCare<'a> {
     /// Waits until replicas have withdrawn or returned. Returns those that serve again without a new leader epoch.
     pub async fn withdrawal_changes(self) -> Vec<Arc<Partition>> {
         self.health().withdrawal_changes().await.into_iter().filter_map(|id| self.0.hosted(id).ok()).collect()
+    }
+
+    /// Records which data directories of a follower are full, according to its fetch request. Ignores consumers.
+    pub fn note_full_directories(self, follower: BrokerId, request: &FetchRequest) {
+        if follower.0 >= 0 && follower != self.0.node() && self.0.replication().active().contains(follower) {
+            self.health().full_directories.note_fetch(follower, private_fields::full_directories(request));
+        }
     }
 
     /// Records that another broker reads from this one for a repair.
@@ -242,16 +262,20 @@ impl<'a> DiskCare<'a> {
 async fn scrub(env: Env, directory: Arc<DataDir>, partitions: Partitions, config: Arc<ArcSwap<Config>>) {
     let (health, engine) = (&partitions.replication().health, directory.engine());
     let interval = || Duration::from_millis(later_settings(&config.load()).ottla_scrub_interval_ms.unsigned_abs());
+    // A step can take any time, since the operator sets the rate. So only failures count.
+    let progress = SupervisedProgress::new(&env, format!("the scrubber of {}", directory.path.display()));
     env.sleep(FIRST_SCRUB.min(interval())).await;
     while !engine.is_closed() && engine.failure().is_none() {
         let rate = later_settings(&config.load()).ottla_scrub_bytes_per_second.unsigned_abs();
         if rate == 0 || health.is_blocked(Some(directory.id)) {
+            progress.finish();
             env.sleep(PAUSE).await;
             continue;
         }
         let of_step = directory.clone();
         match env.priority_blocking(move || DirCare(&of_step).scrub(rate)).await {
             Ok((bytes, is_complete)) => {
+                progress.finish();
                 health.counters.scrubbed_bytes.fetch_add(bytes, Ordering::Relaxed);
                 *health.scrub_passes.lock().entry(directory.id).or_default() += u64::from(is_complete);
                 // The setting is read again, so that a shorter interval takes effect at once.
@@ -262,6 +286,7 @@ async fn scrub(env: Env, directory: Arc<DataDir>, partitions: Partitions, config
             }
             Err(failure) => {
                 tracing::debug!(path = %directory.path.display(), reason = failure.0, "scrubber step failed");
+                progress.fail(failure);
                 env.sleep(PAUSE).await;
             }
         }

@@ -11,6 +11,7 @@ use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::Instant;
 
+use super::full_directories::FullDirectories;
 use ottla_base::ids::{BrokerId, KafkaUuid, Offset, TopicIdPartition};
 
 /// The most suspects of one replica that readers may add before they are inspected.
@@ -77,6 +78,7 @@ pub(crate) struct HealthCounters {
 #[derive(Default)]
 pub(crate) struct DiskHealth {
     pub faults: Mutex<BTreeMap<KafkaUuid, DirectoryFault>>,
+    pub full_directories: FullDirectories,
     /// The directories on which I/O does not complete, because they hang or are full.
     blocked: watch::Sender<BTreeSet<KafkaUuid>>,
     /// A write of metadata is slow, and is overdue.

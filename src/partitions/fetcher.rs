@@ -319,6 +319,8 @@ impl Fetcher {
             self.positions.session.reference(),
         );
         request.max_bytes = request.max_bytes.min(i32::try_from(self.assignment.memory_bytes / 2).unwrap_or(i32::MAX));
+        let full_directories = self.partitions.replication().health.full_directories.encode(self.node);
+        private_fields::put_full_directories(&mut request, full_directories);
         let mut call = std::pin::pin!(peer.call(messages::VERSION, &request, self.socket_timeout()));
         loop {
             tokio::select! {
@@ -390,6 +392,9 @@ impl Fetcher {
                 // They are fetched again when the directory has room.
                 LeaderAnswer::Records(sent) if !sent.batches.is_empty() && self.writes.is_full_for(partition) => {
                     continue;
+                }
+                LeaderAnswer::Records(sent) if partition.has_missed_compacted_records(&at, &sent) => {
+                    Ok(Some(copy_again(partition, at, sent.log_start)))
                 }
                 LeaderAnswer::Records(sent) => append(partition, at, sent).map_err(FetchFailure::from),
             };
@@ -524,8 +529,14 @@ fn append(
     at: FetchPosition,
     sent: FetchedRecords,
 ) -> Result<Option<FollowerWrite>, FollowerError> {
-    let (bytes, deletes) = (sent.batches.len(), sent.log_start > at.log_start);
-    let done = partition.queue_from_leader(&at, sent)?;
+    let deletes = sent.log_start > at.log_start;
+    let deletion = FetchedRecords { batches: Bytes::new(), ..sent };
+    let bytes = sent.batches.len();
+    let done = match partition.queue_from_leader(&at, sent) {
+        // On a full disk, the deletion is what frees the space for the records.
+        Err(FollowerError::Storage(_)) if deletes && bytes > 0 => return append(partition, at, deletion),
+        queued => queued?,
+    };
     let kind = match partition.acks_from_memory() && partition.fetch_position().is_some() {
         // The leader answers at once for as long as a follower's log starts before its own.
         _ if deletes => WriteKind::Exclusive,
@@ -534,6 +545,16 @@ fn append(
     };
     let write = || FollowerWrite { partition: partition.clone(), at, kind, bytes, done: Box::pin(done) };
     Ok((bytes > 0 || deletes).then(write))
+}
+
+/// Empties a compacted log that may have missed tombstones, so that it is fetched from the leader's `log_start`.
+fn copy_again(partition: &Arc<Partition>, at: FetchPosition, log_start: i64) -> FollowerWrite {
+    tracing::warn!(
+        ?partition,
+        at.from,
+        "the leader has compacted records that this replica has not fetched, re-replicating the partition in full"
+    );
+    truncation(partition, at, move |partition| async move { partition.restart_at(&at, log_start).await })
 }
 
 /// Has `truncate` run once all of the log is on disk.

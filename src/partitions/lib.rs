@@ -27,6 +27,7 @@ mod disk_health;
 mod disk_watch;
 mod fetch;
 mod fetcher;
+mod full_directories;
 mod isr_changes;
 #[path = "../legacy/partitions.rs"]
 mod legacy;

@@ -14,7 +14,7 @@ use super::log_dirs::{LogDirs, is_cordoned};
 use super::partition::Partition;
 use super::partition::moving::MoveProgress;
 use super::registry::Partitions;
-use ottla_base::env::{Env, spawn_vital};
+use ottla_base::env::{Env, SupervisedProgress, spawn_vital};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, TopicIdPartition, TopicName};
 use ottla_config::Config;
@@ -76,9 +76,12 @@ impl Moves {
         let Some(partition) = self.partitions.hosted(id).ok().filter(|partition| partition.claim_move()) else {
             return;
         };
+        let progress =
+            SupervisedProgress::new(&self.env, format!("the move of {partition:?} to another log directory"));
         let mut failing = false;
         loop {
             self.wait_for_rate().await;
+            progress.begin();
             let outcome = partition.continue_move(&self.partitions.log_dirs().replacing).await;
             let bytes = match outcome {
                 Ok(MoveProgress::Ended) => return,
@@ -91,11 +94,13 @@ impl Moves {
                     if !std::mem::replace(&mut failing, true) && !self.partitions.log_dirs().is_closed() {
                         tracing::error!(?partition, why, "replica move between log directories failed, retrying");
                     }
+                    progress.fail(why);
                     self.env.sleep(RETRY).await;
                     continue;
                 }
             };
             failing = false;
+            progress.finish();
             self.partitions.replication().quotas.alter_log_dirs.record(bytes, self.env.wall_ms() as u64);
             if matches!(outcome, Ok(MoveProgress::Finished(_))) {
                 return;

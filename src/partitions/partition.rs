@@ -10,6 +10,7 @@
 
 pub(super) mod appending;
 pub(super) mod cleaning;
+mod compaction_gaps;
 pub(super) mod delay_hold;
 mod deleting;
 mod disk_write;
@@ -103,6 +104,8 @@ struct Core {
     /// The leader that a follower follows, and the high watermark that it last sent.
     leader: Option<BrokerId>,
     leader_high_watermark: Offset,
+    /// Until when a follower continues a copy that began with an empty log ([`compaction_gaps`]); 0 if it makes none.
+    new_copy_until_ms: u64,
     /// Raised by work that interrupts other work ([`log_work`]): what was read from the log before is out of date.
     log_version: u16,
     /// Truncations that are not on disk yet: a crash would bring the truncated records back.
@@ -394,6 +397,7 @@ impl Core {
             leading_since: -1,
             leader: None,
             leader_high_watermark: 0,
+            new_copy_until_ms: 0,
             log_version: 0,
             truncations_under_way: 0,
             mirror: MirrorMode::Off,

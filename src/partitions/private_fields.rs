@@ -19,6 +19,8 @@ const SYNC_REPORT_TAG: u32 = DURABLE_ENDS_TAG + 1;
 pub const PRODUCERS_TAG: u32 = DURABLE_ENDS_TAG + 2;
 /// In a request of the debugging consumer, empty: a broker reads for a repair, with the permissions of a follower.
 const REPAIR_TAG: u32 = DURABLE_ENDS_TAG + 3;
+/// In a request: the follower's data directories that are full.
+const FULL_DIRECTORIES_TAG: u32 = DURABLE_ENDS_TAG + 4;
 
 /// The field with the producers in a leader's answer; empty without it.
 pub(super) fn producers(answer: &ListOffsetsPartitionResponse) -> Bytes {
@@ -41,6 +43,15 @@ pub fn is_sync_report(request: &FetchRequest) -> bool {
 /// True if a request is marked as the read of a repair.
 pub fn is_repair(request: &FetchRequest) -> bool {
     request.unknown_tagged_fields.contains_key(&(REPAIR_TAG as i32))
+}
+
+/// The field with a follower's full directories; empty without it.
+pub(super) fn full_directories(request: &FetchRequest) -> &[u8] {
+    request.unknown_tagged_fields.get(&(FULL_DIRECTORIES_TAG as i32)).map_or(&[], |field| &field[..])
+}
+
+pub(super) fn put_full_directories(request: &mut FetchRequest, field: Option<Bytes>) {
+    request.unknown_tagged_fields.extend(field.map(|field| (FULL_DIRECTORIES_TAG as i32, field)));
 }
 
 pub(super) fn mark_as_repair(request: &mut FetchRequest) {

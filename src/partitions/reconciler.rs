@@ -411,14 +411,13 @@ impl Reconciler {
             .ok()
     }
 
-    /// The online directory with the fewest logs (Kafka's rule for a new log); a cordoned one only if there is no other
-    /// (KIP-1066).
+    /// The online directory with the fewest logs (Kafka's rule for a new log); a full or cordoned one (KIP-1066)
+    /// only if there is no other.
     fn least_used_directory(&self) -> Option<&Arc<DataDir>> {
         let config = self.config.load();
-        self.partitions
-            .log_dirs()
-            .online()
-            .min_by_key(|directory| (is_cordoned(&config, &absolute(&directory.path)), directory.logs_open()))
+        self.partitions.log_dirs().online().min_by_key(|directory| {
+            (is_cordoned(&config, &absolute(&directory.path)), directory.is_full(), directory.logs_open())
+        })
     }
 
     fn delete_partitions(&mut self, obsolete: Vec<Arc<Partition>>) {

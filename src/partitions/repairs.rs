@@ -9,6 +9,7 @@
 
 mod copies;
 mod job;
+pub(crate) mod log_ends;
 mod skipping;
 
 use std::collections::BTreeMap;
@@ -25,7 +26,6 @@ use self::job::RepairJob;
 pub use self::job::describe_offsets;
 use self::skipping::skip_all;
 use super::disk_health::{DiskHealth, RepairFailure, SkipRequest};
-use super::fetcher::address;
 use super::partition::Partition;
 use super::partition::repairing::LogRepair;
 use super::partition::withdrawing::WithdrawalCause;
@@ -147,11 +147,10 @@ impl Repairs {
     }
 
     fn connect(&self) -> OtherReplicas {
-        let (image, listener) = (self.metadata.image(), self.config.load().inter_broker_listener());
-        let client_id = format!("broker-{}-repair", self.partitions.node());
-        let others = image.brokers.iter().filter(|broker| broker.id != self.partitions.node() && !broker.fenced);
-        let peer = |id| Some((id, self.connector.peer(address(&image, id, &listener)?, &client_id)));
-        OtherReplicas(others.filter_map(|broker| peer(broker.id)).collect::<BTreeMap<_, _>>().into())
+        let image = self.metadata.image();
+        let others = OtherReplicas::connect(&self.connector, &image, &self.config.load(), self.partitions.node());
+        others.0.lock().retain(|id, _| image.brokers.by_id(*id).is_some_and(|broker| !broker.fenced));
+        others
     }
 
     /// Reads the suspects of a replica, and what was unreadable before. `None` if there is nothing to repair now.

@@ -9,7 +9,7 @@
 use std::collections::BTreeMap;
 
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::ids::{BrokerId, KafkaUuid, LeaderEpoch, Offset};
 use ottla_base::sabotage;
 use ottla_metadata::{Altered, PartitionRegistration};
 
@@ -64,6 +64,10 @@ struct FollowerState {
     /// The leader's log start at its last fetch, which it may be about to follow.
     told_start: Offset,
     broker_epoch: Option<i64>,
+    /// The data directory that the controller knows for its replica.
+    directory: KafkaUuid,
+    /// That directory was full at its last fetch, so it was not allowed to join the ISR.
+    is_excluded: bool,
     fetched_ms: u64,
     /// The leader's log end at that fetch.
     end_then: Option<Offset>,
@@ -177,7 +181,7 @@ impl Replicas {
         self.adds_one = registration.adding.len() == 1;
         self.followers.retain(|id, _| registration.replicas.contains(id));
         for &id in registration.replicas.iter().filter(|&&id| id != self.me) {
-            self.followers.entry(id).or_default();
+            self.followers.entry(id).or_default().directory = registration.directory(id);
         }
     }
 
@@ -203,7 +207,8 @@ impl Replicas {
         self.epoch_start = log_end;
         for (id, follower) in &mut self.followers {
             let caught_up_ms = self.isr.contains(id).then_some(now_ms);
-            **follower = FollowerState { caught_up_ms, broker_epoch: follower.broker_epoch, ..Default::default() };
+            let FollowerState { broker_epoch, directory, .. } = **follower;
+            **follower = FollowerState { caught_up_ms, broker_epoch, directory, ..Default::default() };
         }
     }
 
@@ -270,9 +275,14 @@ impl Replicas {
     /// Notes a fetch that was valid and did not diverge. `log_end` is the leader's. True if the follower's offset has
     /// moved back.
     pub fn note_fetch(&mut self, fetch: &FollowerFetch, log_end: Offset, now_ms: u64) -> bool {
+        let is_outside = !self.in_maximal_isr(fetch.id);
         let Some(follower) = self.followers.get_mut(&fetch.id) else { return false };
         let before = follower.offset;
         follower.note(fetch, log_end, now_ms);
+        if is_outside && follower.offset < before {
+            // It may have emptied its log. The high watermark must not wait for it as for one that is about to join.
+            follower.caught_up_ms = None;
+        }
         follower.offset < before
     }
 
@@ -317,7 +327,10 @@ impl Replicas {
         for (&id, follower) in &self.followers {
             let counts = self.in_maximal_isr(id)
                 // A follower that is about to join: the high watermark waits for it, so that it can.
-                || (follower.offset.is_some() && follower.is_caught_up(log_end, rules) && self.may_join(id, rules));
+                || (follower.offset.is_some()
+                    && !follower.is_excluded
+                    && follower.is_caught_up(log_end, rules)
+                    && self.may_join(id, rules));
             if counts {
                 lowest = lowest.min(follower.offset.unwrap_or(-1));
             }
@@ -333,6 +346,7 @@ impl Replicas {
 
     /// Proposes that `id` joins, if it may. True if there is a new proposal.
     pub fn propose_joining(&mut self, id: BrokerId, high_watermark: Offset, rules: &IsrRules<'_>) -> bool {
+        self.followers.entry(id).and_modify(|follower| follower.is_excluded = false);
         let offset = self.followers.get(&id).and_then(|follower| follower.offset);
         let reached = offset.is_some_and(|offset| offset >= high_watermark && offset >= self.epoch_start)
             || (offset.is_some() && sabotage::on(sabotage::JoinsTooEarly));
@@ -347,6 +361,28 @@ impl Replicas {
         next.push(id);
         self.propose(next, rules);
         true
+    }
+
+    /// The data directory of follower `id`, if the ISR has `min.insync.replicas` members without it.
+    pub(crate) fn directory_if_spare(&self, id: BrokerId, rules: &IsrRules<'_>) -> Option<KafkaUuid> {
+        let others = self.isr.iter().filter(|member| **member != id).count();
+        self.followers.get(&id).filter(|_| others >= self.min_isr(rules)).map(|follower| follower.directory)
+    }
+
+    /// Keeps the high watermark from waiting for follower `id`, which cannot append records. True if there is a new
+    /// proposal, because it is in the ISR and lacks some.
+    pub(crate) fn propose_leaving_full(&mut self, id: BrokerId, log_end: Offset, rules: &IsrRules<'_>) -> bool {
+        let Some(follower) = self.followers.get_mut(&id) else { return false };
+        if !self.isr.contains(&id) {
+            // The high watermark waits for a follower that is about to join, which this one is not.
+            follower.is_excluded = true;
+            return false;
+        }
+        let leaves = self.proposed.is_none() && follower.offset.is_some_and(|offset| offset < log_end);
+        if leaves {
+            self.propose(self.isr.iter().copied().filter(|member| *member != id).collect(), rules);
+        }
+        leaves
     }
 
     /// Proposes an ISR without the followers that were not caught up for too long. Returns them, if there is a new

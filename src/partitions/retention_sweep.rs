@@ -10,9 +10,10 @@ use futures_util::future::join_all;
 
 use super::partition::Partition;
 use super::registry::Partitions;
-use ottla_base::env::Env;
-use ottla_base::ids::{KafkaUuid, ProducerId};
+use ottla_base::env::{Env, SupervisedProgress};
+use ottla_base::ids::ProducerId;
 use ottla_config::{Config, later_settings};
+use ottla_storage::dirs::DataDir;
 
 /// The default of `log.initial.task.delay.ms`.
 const FIRST_SWEEP: Duration = Duration::from_secs(30);
@@ -33,10 +34,11 @@ pub struct RetentionSweep {
 impl RetentionSweep {
     /// Sweeps every `log.retention.check.interval.ms`, for ever.
     pub async fn run(self) {
-        join_all(self.partitions.log_dirs().open.iter().map(|directory| self.sweep_for_ever(directory.id))).await;
+        join_all(self.partitions.log_dirs().open.iter().map(|directory| self.sweep_for_ever(directory))).await;
     }
 
-    async fn sweep_for_ever(&self, directory: KafkaUuid) {
+    async fn sweep_for_ever(&self, directory: &DataDir) {
+        let progress = SupervisedProgress::new(&self.env, format!("retention in {}", directory.path.display()));
         let interval =
             |config: &Config| Duration::from_millis(config.broker().log_retention_check_interval_ms.max(1) as u64);
         let delay = Duration::from_millis(later_settings(&self.config.load()).log_initial_task_delay_ms.unsigned_abs());
@@ -44,8 +46,8 @@ impl RetentionSweep {
         self.env.sleep(first).await;
         loop {
             let mut partitions = self.partitions.all();
-            partitions.retain(|partition| partition.directory() == Some(directory));
-            expire(partitions).await;
+            partitions.retain(|partition| partition.directory() == Some(directory.id));
+            expire(partitions, &progress).await;
             self.env.sleep(interval(&self.config.load())).await;
         }
     }
@@ -75,12 +77,14 @@ impl RetentionSweep {
 
     /// One pass over all partitions.
     pub async fn sweep(&self) {
-        expire(self.partitions.all()).await;
+        expire(self.partitions.all(), &SupervisedProgress::new(&self.env, "retention")).await;
     }
 }
 
-async fn expire(partitions: Vec<Arc<Partition>>) {
+async fn expire(partitions: Vec<Arc<Partition>>, progress: &SupervisedProgress) {
     for partitions in partitions.chunks(PARTITIONS_AT_ONCE) {
+        progress.advance();
         join_all(partitions.iter().map(|partition| partition.expire())).await;
     }
+    progress.finish();
 }

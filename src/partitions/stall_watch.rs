@@ -1,4 +1,5 @@
-//! The watchdog of one data directory. While the directory hangs or fails reads, its replicas leave their ISRs.
+//! The watchdog of one data directory. While the directory hangs or fails reads, its replicas leave their ISRs. While
+//! it is full, its leaders do ([`super::full_directories`]).
 //!
 //! Invariants: the task itself never waits for the disk or for the controller. After a fault, replicas that have left
 //! stay out for a probation that doubles with each fault, so that a bad disk does not flap. A replica that its
@@ -13,6 +14,8 @@ use tokio::task::JoinHandle;
 use tokio::time::Instant;
 
 use super::disk_health::DirectoryFault;
+use super::full_directories::DirectoryFullness;
+use super::partition::Partition;
 use super::partition::withdrawing::WithdrawalCause;
 use super::registry::Partitions;
 use ottla_base::env::Env;
@@ -26,6 +29,8 @@ use ottla_storage::dirs::{DataDir, DirCare, PerIo};
 const TICK_MAX: Duration = Duration::from_secs(1);
 const TICK_MIN: Duration = Duration::from_millis(50);
 const PROBATION_MAX: Duration = Duration::from_secs(120);
+/// How long a directory is full before its replicas leave their ISRs. Retention often frees space sooner.
+const FULL_DELAY: Duration = Duration::from_secs(3);
 /// After this time without a fault, the next probation is the shortest again.
 const FORGIVEN_AFTER: Duration = Duration::from_secs(600);
 
@@ -103,6 +108,7 @@ impl StallWatch {
         let (mut judge, health) = (StallJudge::default(), &self.partitions.replication().health);
         let (mut probe, mut resigning) = (None::<JoinHandle<()>>, None::<JoinHandle<()>>);
         let mut last_write = (0, self.env.now());
+        let mut full_since = None;
         while self.directory.engine().failure().is_none() {
             let timeout = later_settings(&self.config.load()).ottla_disk_stall_timeout_ms;
             let timeout = Duration::from_millis(timeout.unsigned_abs()).min(Duration::from_secs(86_400));
@@ -127,19 +133,46 @@ impl StallWatch {
             let stalled = PerIo { writes: is_stalled(reading.ages.writes), reads: is_stalled(reading.ages.reads) };
             DirCare(&self.directory).set_stalled(stalled);
             health.set_blocked(self.directory.id, stalled.writes || stalled.reads || self.directory.engine().is_full());
-            if fault.is_none() && before.is_none() {
-                continue;
+            let mut leaving = self.check_space(&mut full_since);
+            if fault.is_some() || before.is_some() {
+                let (withdrawn, in_sync) = self.withdraw(fault);
+                judge.fault = fault.filter(|fault| *fault != DirectoryFault::Probation || withdrawn > 0);
+                self.publish(before, judge.fault);
+                leaving.extend(in_sync);
             }
-            let (withdrawn, in_sync) = self.withdraw(fault);
-            judge.fault = fault.filter(|fault| *fault != DirectoryFault::Probation || withdrawn > 0);
-            self.publish(before, judge.fault);
-            if !in_sync.is_empty() && resigning.as_ref().is_none_or(JoinHandle::is_finished) {
-                resigning = Some(self.env.spawn(resign_all(self.metadata.clone(), in_sync)));
+            if !leaving.is_empty() && resigning.as_ref().is_none_or(JoinHandle::is_finished) {
+                resigning = Some(self.env.spawn(resign_all(self.metadata.clone(), leaving)));
             }
         }
+        health.full_directories.set(self.partitions.node(), self.directory.id, None);
         health.set_blocked(self.directory.id, false);
         health.is_metadata_stalled.store(false, Ordering::Relaxed);
         health.faults.lock().remove(&self.directory.id);
+    }
+
+    /// Publishes whether the directory is full. Returns the partitions that another broker should lead for that reason.
+    fn check_space(&self, full_since: &mut Option<Instant>) -> Vec<TopicIdPartition> {
+        let now = self.env.now();
+        let fullness = DirectoryFullness::of(&self.directory);
+        *full_since = fullness.map(|_| full_since.unwrap_or(now));
+        let lasting = fullness.filter(|_| full_since.is_some_and(|since| now >= since + FULL_DELAY));
+        let full_directories = &self.partitions.replication().health.full_directories;
+        full_directories.set(self.partitions.node(), self.directory.id, lasting);
+        // Followers whose disks have filled at the same time need a moment to report that.
+        if full_since.is_none_or(|since| now < since + FULL_DELAY + 2 * TICK_MAX) {
+            return Vec::new();
+        }
+        let image = self.metadata.image();
+        let has_better_leader = |partition: &Arc<Partition>| {
+            let min_isr = usize::try_from(partition.settings().min_insync_replicas).unwrap_or(1);
+            let topic = image.topics.by_id(partition.topic_id());
+            topic.and_then(|topic| topic.partition(partition.index())).is_some_and(|registration| {
+                registration.leader == Some(self.partitions.node())
+                    && partition.directory() == Some(self.directory.id)
+                    && full_directories.has_better_leader(partition.topic(), registration, min_isr)
+            })
+        };
+        self.partitions.all().into_iter().filter(has_better_leader).map(|partition| partition.id()).collect()
     }
 
     fn probe(&self) -> JoinHandle<()> {
@@ -212,7 +245,7 @@ impl StallWatch {
 async fn resign_all(metadata: Metadata, ids: Vec<TopicIdPartition>) {
     for ids in ids.chunks(RESIGNATIONS_MAX) {
         if let Err(refused) = resign(&metadata, ids.to_vec(), Resignation::FromIsr).await {
-            return tracing::debug!(%refused, count = ids.len(), "cannot remove stalled replicas from ISR, retrying");
+            return tracing::debug!(%refused, count = ids.len(), "cannot remove replicas from the ISR, retrying");
         }
     }
 }

@@ -27,7 +27,6 @@ mod descriptors;
 mod disks;
 mod first_users;
 mod follow;
-mod full_disk;
 mod intact;
 mod lifecycle;
 mod memory;

@@ -14,14 +14,14 @@ use std::time::Duration;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
-use crate::full_disk::FullDiskFencing;
 use ottla_api::Services;
 use ottla_base::env::{Env, spawn_vital};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::KafkaUuid;
 use ottla_config::Config;
-use ottla_metadata::{Heartbeat, Metadata, Registration, incarnation_under, lock_of, removed_incarnation};
+use ottla_metadata::{Heartbeat, Metadata, Registration, directory, incarnation_under, lock_of, removed_incarnation};
 use ottla_partitions::{DiskCare, Partitions};
+use ottla_peer::Connector;
 use ottla_storage::dirs::LastRegistration;
 
 /// Pause before a failed request is retried; it doubles up to the interval of heartbeats.
@@ -59,6 +59,7 @@ pub(super) enum LifecycleState {
 /// Registers this broker and sends its heartbeats.
 pub(super) struct Lifecycle {
     env: Env,
+    connector: Connector,
     metadata: Metadata,
     partitions: Partitions,
     registration: Registration,
@@ -117,6 +118,7 @@ impl Lifecycle {
     pub(super) fn of(services: &Services, settings: watch::Receiver<Arc<Config>>) -> Lifecycle {
         Lifecycle {
             env: services.env.clone(),
+            connector: services.connector.clone(),
             metadata: services.metadata.clone(),
             partitions: services.partitions.clone(),
             registration: services.metadata.registration().clone(),
@@ -140,11 +142,7 @@ impl Lifecycle {
         let (shut_down, shutting_down) = watch::channel(false);
         let (state, states) = watch::channel(LifecycleState::Registering);
         let env = self.env.clone();
-        spawn_vital(
-            &env,
-            "broker lifecycle",
-            LifecycleTask { of: self, shutting_down, state, fencing: FullDiskFencing::default() }.run(),
-        );
+        spawn_vital(&env, "broker lifecycle", LifecycleTask { of: self, shutting_down, state }.run());
         LifecycleHandle { state: states, shut_down }
     }
 }
@@ -153,7 +151,6 @@ struct LifecycleTask {
     of: Lifecycle,
     shutting_down: watch::Receiver<bool>,
     state: watch::Sender<LifecycleState>,
-    fencing: FullDiskFencing,
 }
 
 /// Why the broker stops sending heartbeats with its epoch.
@@ -263,6 +260,7 @@ impl LifecycleTask {
     async fn send_heartbeats(&mut self, epoch: i64) -> EpochEnd {
         self.state.send_replace(LifecycleState::Recovering);
         self.of.partitions.reconciled_to(epoch + 1).await;
+        self.complete_logs().await;
         let mut pause = RETRY;
         let mut shutdown_since: Option<Instant> = None;
         let mut answered_at = self.of.env.now();
@@ -315,6 +313,19 @@ impl LifecycleTask {
         }
     }
 
+    /// Copies what only other replicas have before this broker can be elected, unless a shutdown begins.
+    async fn complete_logs(&self) {
+        let Lifecycle { connector, metadata, partitions, .. } = &self.of;
+        let config = self.of.config();
+        let mut shutting_down = self.shutting_down.clone();
+        let is_stopping = async move { shutting_down.wait_for(|is_stopping| *is_stopping).await.is_ok() };
+        tokio::select! {
+            biased;
+            () = DiskCare(partitions).complete_logs(connector, metadata, &config) => {}
+            true = is_stopping => {}
+        }
+    }
+
     /// True while a broker that starts is not in its own metadata yet, though the controller has unfenced it: the
     /// record is on its way. Its first client would learn of no broker at all, and librdkafka asks again only when it
     /// next refreshes its metadata, which is after 5 minutes.
@@ -338,20 +349,22 @@ impl LifecycleTask {
         }
     }
 
-    fn heartbeat(&mut self, epoch: i64, want_shut_down: bool) -> Heartbeat {
-        let Lifecycle { env, metadata, partitions, registration, .. } = &self.of;
-        let is_full = !partitions.log_dirs().full().is_empty();
+    fn heartbeat(&self, epoch: i64, want_shut_down: bool) -> Heartbeat {
+        let Lifecycle { metadata, partitions, registration, .. } = &self.of;
         Heartbeat {
             id: registration.id,
             epoch,
             metadata_offset: partitions.reconciled() - 1,
             // With frozen metadata, it would not serve the partitions that it is elected for.
-            want_fence: self.fencing.wants_fence(env.now(), is_full, &metadata.image(), registration.id)
-                || DiskCare(partitions).is_metadata_stalled(),
+            want_fence: DiskCare(partitions).is_metadata_stalled(),
             want_shut_down,
             offline_dirs: partitions.log_dirs().failed(),
             cordoned_dirs: Some(match metadata.image().features.has_cordoned_dirs() {
-                true => partitions.log_dirs().cordoned(&self.of.config()),
+                true => {
+                    let mut cordoned = partitions.log_dirs().cordoned(&self.of.config());
+                    cordoned.extend(DiskCare(partitions).is_full().then_some(directory::ALL_FULL));
+                    cordoned
+                }
                 false => Vec::new(),
             }),
         }

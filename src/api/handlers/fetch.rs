@@ -27,8 +27,8 @@ use ottla_broker::fetch_session::{FetchKey, FetchReader, SessionRequest, changed
 use ottla_config::{Config, later_settings};
 use ottla_metadata::ClusterImage;
 use ottla_partitions::{
-    DeferredBatches, Fetch, FetchParams, FetchTarget, Isolation, Partition, PartitionFetch, Read, brokers_in_rack,
-    count_streamed, private_fields, take_deferred,
+    DeferredBatches, DiskCare, Fetch, FetchParams, FetchTarget, Isolation, Partition, PartitionFetch, Read,
+    brokers_in_rack, count_streamed, private_fields, take_deferred,
 };
 use ottla_wire::reply::Body;
 
@@ -60,6 +60,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         Fetch::new(&services.env, params, find(ctx, is_follower, &asked.wanted)).note_synced();
         return Reply::Now(empty(version, ErrorCode::None, 0, 0));
     }
+    DiskCare(&services.partitions).note_full_directories(BrokerId(replica), &request);
     let plan = match ctx.fault_among(if version >= SESSIONS_SINCE { &SESSION_ERRORS } else { &[] }) {
         Some(error) => Err(error),
         None if replica < DEBUGGING_CONSUMER => Err(ErrorCode::InvalidRequest),
@@ -88,7 +89,7 @@ pub async fn handle(ctx: &Context, request: FetchRequest) -> Reply<Body> {
         let sizes = reads.iter().flatten().map(Read::bytes).chain(deferred.values().map(DeferredBatches::bytes));
         let record_bytes: usize = sizes.clone().sum();
         let bytes = RESPONSE_BYTES + record_bytes + sizes.filter(|bytes| *bytes > 0).count() * PARTITION_BYTES;
-        ottla_partitions::DiskCare(&services.partitions).note_fetch(&services.env, is_repair && bytes > RESPONSE_BYTES);
+        DiskCare(&services.partitions).note_fetch(&services.env, is_repair && bytes > RESPONSE_BYTES);
         let throttle_ms = if is_follower || is_repair { 0 } else { ctx.throttle_fetch(bytes) };
         if throttle_ms > 0 {
             // A session that the client knows continues where it was. The client never learns of a new one.

@@ -4,7 +4,8 @@
 //! followers are the next brokers on it, first those of racks that the partition has the fewest replicas in, and each
 //! time every broker has led once the followers start one place further on, so that the partitions of one leader have
 //! different followers and brokers in racks of one size the same number of replicas. Brokers that are shutting down,
-//! and those that drain, take no partitions or lack a capability, are passed over; fenced ones come last.
+//! and those that drain, take no partitions or lack a capability, are passed over; fenced and full ones come
+//! last.
 //! Invariants: the same arguments give the same answer; no broker twice in a partition; no fenced leader. Pure.
 
 use std::collections::BTreeMap;
@@ -18,6 +19,7 @@ use ottla_base::ids::{BrokerId, PartitionIndex};
 use ottla_image::ClusterImage;
 use ottla_image::balancing::join_brokers;
 use ottla_image::brokers::Broker;
+use ottla_image::partitions::directory;
 
 /// Chooses `factor` replicas for each of `partitions`, preferred leader first. The error is Kafka's sentence
 /// (`StripedReplicaPlacer`).
@@ -52,8 +54,10 @@ fn place(
     seed: u64,
 ) -> Result<Vec<Vec<BrokerId>>, String> {
     let usable = brokers.iter().filter(|broker| broker.takes_partitions() && is_staying(broker));
+    let has_space = |broker: &Broker| !broker.cordoned_dirs.contains(&directory::ALL_FULL);
+    let are_all_full = !usable.clone().any(|broker| !broker.fenced && has_space(broker));
     let (unfenced, fenced): (Vec<&Broker>, Vec<&Broker>) =
-        usable.map(|broker| &**broker).partition(|broker| !broker.fenced);
+        usable.map(|broker| &**broker).partition(|broker| !broker.fenced && (are_all_full || has_space(broker)));
     let wanted = usize::try_from(factor).unwrap_or(0);
     if wanted == 0 {
         return Err(format!("Invalid replication factor {factor}: the replication factor must be positive."));
@@ -182,6 +186,14 @@ mod tests {
         for replicas in place(&brokers, 0..10, 3, 3).unwrap() {
             assert_eq!(replicas[2], BrokerId(2));
         }
+    }
+
+    #[test]
+    fn full_brokers_lead_only_if_all_are_full() {
+        let full = |id| Broker { cordoned_dirs: vec![directory::ALL_FULL], ..Broker::plain(id) };
+        let brokers = registered([full(1), Broker::plain(2)]);
+        assert_eq!(place(&brokers, 0..2, 2, 0).unwrap(), ids(&[&[2, 1], &[2, 1]]));
+        assert_eq!(place(&registered([full(1), full(2)]), 0..2, 1, 0).unwrap(), ids(&[&[1], &[2]]));
     }
 
     #[test]

@@ -96,12 +96,15 @@ impl SourceFetcher<'_> {
     /// The chosen partitions that can be fetched now, beginning with the one whose turn it is.
     async fn ready<'i>(&self, items: &'i [CopyItem], choice: FetchChoice) -> Vec<AskedPartition<'i>> {
         let (link, began) = (&self.shared.link, self.shared.link.env().now());
-        if !link.parts.partitions.log_dirs().full().is_empty() {
-            items.iter().for_each(|item| item.progress.lock().error = Some("a disk on this broker is full".into()));
-            return Vec::new();
-        }
+        let log_dirs = link.parts.partitions.log_dirs();
+        let full_paths = log_dirs.full();
+        let full: Vec<_> = log_dirs.paths().filter(|(_, path)| full_paths.contains(path)).map(|(id, _)| id).collect();
         let mut asked = Vec::new();
         for (place, item) in items.iter().enumerate().cycle().skip(self.turn % items.len().max(1)).take(items.len()) {
+            if !full.is_empty() && item.partition.directory().is_some_and(|id| full.contains(&id)) {
+                item.progress.lock().error = Some("a disk on this broker is full".into());
+                continue;
+            }
             let (awaited, not_before) = {
                 let it = item.progress.lock();
                 (it.appended[0], it.not_before)

@@ -14,7 +14,7 @@ use super::log_work::LogWork;
 use super::reading::Isolation;
 use super::topic_settings::{chunk_span, segment_span};
 use super::{Core, Partition};
-use ottla_base::env::Env;
+use ottla_base::env::{Env, SupervisedProgress};
 use ottla_base::ids::{Offset, WallMillis};
 use ottla_base::pacing::{Pacer, time_at_rate};
 use ottla_records::clean::Horizon;
@@ -59,21 +59,29 @@ pub struct PassFigures {
 /// Limits how fast compactions read and write (`log.cleaner.io.max.bytes.per.second`; Kafka's `Throttler`).
 pub struct CleanerThrottle {
     bytes_per_second: f64,
-    pacer: Mutex<Pacer>,
+    pacer: Arc<Mutex<Pacer>>,
+    progress: Option<SupervisedProgress>,
 }
 
 impl CleanerThrottle {
     pub fn new(_env: &Env, bytes_per_second: f64) -> CleanerThrottle {
-        CleanerThrottle { bytes_per_second, pacer: Mutex::default() }
+        CleanerThrottle { bytes_per_second, pacer: Arc::default(), progress: None }
+    }
+
+    /// The same limit, for a compaction that reports each of its steps to `progress`.
+    pub(crate) fn reporting_to(&self, progress: SupervisedProgress) -> CleanerThrottle {
+        CleanerThrottle { pacer: self.pacer.clone(), progress: Some(progress), ..*self }
     }
 
     /// Counts `bytes` that were read or written, and waits for as long as they take at the limit.
     pub async fn wait(&self, env: &Env, bytes: u64) {
+        self.progress.iter().for_each(SupervisedProgress::advance);
         let cost = time_at_rate(bytes, self.bytes_per_second).min(Duration::from_secs(3600));
         if cost <= Duration::from_micros(1) {
             return;
         }
         let until = self.pacer.lock().reserve(env.now(), cost).end;
+        self.progress.iter().for_each(|progress| progress.pause_until(until));
         env.sleep_until(until).await;
     }
 }

@@ -17,12 +17,12 @@ use super::topic_settings::chunk_span;
 use super::{Core, MirrorMode, Partition, Role};
 use crate::replication_quota::is_throttled;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{BrokerId, LeaderEpoch, Offset};
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, internal_topics};
 use ottla_base::sabotage;
 use ottla_metadata::PartitionRegistration;
 use ottla_records::BatchHeader;
 use ottla_storage::engine::StorageFailure;
-use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog, TruncationPlan};
+use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog, TruncationPlan, of_internal_topic};
 use ottla_storage::producers::Producers;
 
 /// What a follower fetches next, and what its fetch says of its log.
@@ -110,6 +110,12 @@ impl Partition {
         self.core.lock().fetch_position()
     }
 
+    /// What to copy from the replica on `source`, while the partition has no leader.
+    pub(crate) fn position_without_leader(&self, source: BrokerId) -> Option<FetchPosition> {
+        let core = self.core.lock();
+        core.position_behind(source).filter(|_| core.leader.is_none())
+    }
+
     /// Resolves when everything appended so far, as leader or follower, is on stable storage.
     pub async fn all_synced(&self) -> Result<(), ErrorCode> {
         let log_end = self.offsets_if_any().map_or(0, |offsets| offsets.log_end);
@@ -158,6 +164,7 @@ impl Partition {
         let from_memory = self.acks_from_memory() && ottla_records::batches(sent.batches.clone()).all(is_plain);
         let erasures = self.core.lock().erasures.clone();
         let batches = FollowerBatches::check(sent.batches, at.epoch)?.without(&erasures)?;
+        let batches = if internal_topics::is_internal(&self.topic) { of_internal_topic(batches) } else { batches };
         let (bytes, is_empty) = (batches.bytes(), batches.is_empty());
         let synced = {
             let mut core = self.core.lock();
@@ -166,6 +173,7 @@ impl Partition {
             core.leader_high_watermark = sent.high_watermark;
             core.tier.iter_mut().for_each(|state| state.leader_start = Some(sent.log_start));
             core.follow_high_watermark();
+            let is_new_copy = at.from < sent.high_watermark && self.is_new_copy(&core);
             let Some(log) = core.log.as_mut() else { return Err(FollowerError::Outdated) };
             let chunk_ms_max = chunk_span(&self.settings.load());
             let now_ms = self.env.wall_ms();
@@ -177,6 +185,9 @@ impl Partition {
                 core.note_append(at.from, from_memory);
                 core.count_producers(&self.env);
                 core.follow_high_watermark();
+                if is_new_copy {
+                    self.continue_new_copy(&mut core);
+                }
             }
             // The log start cannot pass the high watermark, which waits for the sync.
             let must_sync = !is_empty || core.durable_end < sent.log_start.min(end);
@@ -400,7 +411,11 @@ fn unsynced(code: ErrorCode) -> FollowerError {
 
 impl Core {
     fn fetch_position(&self) -> Option<FetchPosition> {
-        let (log, leader) = (self.log.as_ref()?, self.leader.filter(|_| !self.steps_aside())?);
+        self.position_behind(self.leader?)
+    }
+
+    fn position_behind(&self, leader: BrokerId) -> Option<FetchPosition> {
+        let log = self.log.as_ref().filter(|_| !self.steps_aside())?;
         let Role::Following(epoch) = self.role else { return None };
         let (from, skips_sync) = (log.log_end(), sabotage::on(sabotage::FollowerAcksUnsynced));
         let durable_end = if skips_sync { from } else { self.acknowledged_end().min(from) };
@@ -433,7 +448,7 @@ impl Core {
 
     /// Fails unless the log is where it was at the fetch `at`.
     fn check_append_position(&self, at: &FetchPosition) -> Result<(), FollowerError> {
-        let now = self.fetch_position().or_else(|| self.mirror_position());
+        let now = self.position_behind(at.leader).or_else(|| self.mirror_position());
         let is_there =
             now.is_some_and(|now| (now.epoch, now.from, now.last_epoch) == (at.epoch, at.from, at.last_epoch));
         if is_there { Ok(()) } else { Err(FollowerError::Outdated) }

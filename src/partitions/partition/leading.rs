@@ -71,6 +71,10 @@ impl Partition {
         }
         let is_newer = registration.partition_epoch > core.partition_epoch;
         core.partition_epoch = registration.partition_epoch;
+        // Each replica compacts its own log, so another leader may lack the tombstones for what was copied.
+        if registration.isr.contains(&self.replication.node) || registration.leader != core.leader {
+            core.new_copy_until_ms = 0;
+        }
         match (registration.leader, core.role) {
             (Some(leader), Role::Leading(held))
                 if leader == self.replication.node && held >= registration.leader_epoch =>
@@ -239,10 +243,18 @@ impl Partition {
 
     /// Decides what follows from a new offset of follower `id`.
     fn follower_moved(&self, core: &mut Core, id: BrokerId) {
-        let Some(replicas) = &mut core.replicas else { return };
+        let (Some(log), Some(replicas)) = (&core.log, &mut core.replicas) else { return };
         let high_watermark = core.high_watermark;
-        if self.with_isr_rules(|rules| replicas.propose_joining(id, high_watermark, rules)) {
-            tracing::debug!(partition = %self.name(), follower = %id, "expanding ISR: follower has caught up");
+        let full_directories = &self.replication.health.full_directories;
+        let is_proposed = self.with_isr_rules(|rules| {
+            let spare = replicas.directory_if_spare(id, rules);
+            match spare.is_some_and(|directory| full_directories.rejects(id, directory, &self.topic)) {
+                true => replicas.propose_leaving_full(id, log.log_end(), rules),
+                false => replicas.propose_joining(id, high_watermark, rules),
+            }
+        });
+        if is_proposed {
+            tracing::debug!(partition = %self.name(), follower = %id, "changing ISR: follower is caught up or full");
             self.replication.queues.isr_changes.add(self.id);
         }
         self.update_high_watermark(core);

@@ -6,13 +6,18 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use kafka_protocol::messages::fetch_request::{FetchPartition, FetchTopic, ReplicaState};
+use kafka_protocol::messages::fetch_response::PartitionData;
 use kafka_protocol::messages::{BrokerId as WireBrokerId, FetchRequest};
 use parking_lot::Mutex;
 
+use crate::fetcher::address;
+use crate::partition::following::FetchPosition;
 use crate::private_fields;
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::{BrokerId, Offset, TopicIdPartition};
-use ottla_peer::Peer;
+use ottla_base::ids::{BrokerId, LeaderEpoch, Offset, TopicIdPartition};
+use ottla_config::Config;
+use ottla_metadata::ClusterImage;
+use ottla_peer::{Connector, Peer};
 
 const VERSION: i16 = 18;
 /// Kafka's `FetchRequest.DEBUGGING_CONSUMER_ID`, which followers also respond to.
@@ -65,6 +70,26 @@ impl NoCopy {
 pub(super) struct OtherReplicas(pub Mutex<BTreeMap<BrokerId, Peer>>);
 
 impl OtherReplicas {
+    /// Prepares a connection to every registered broker but `node`.
+    pub(super) fn connect(connector: &Connector, image: &ClusterImage, config: &Config, node: BrokerId) -> Self {
+        let listener = config.inter_broker_listener();
+        let client_id = format!("broker-{node}-repair");
+        let peer = |id| Some((id, connector.peer(address(image, id, &listener)?, &client_id)));
+        let others = image.brokers.iter().filter(|broker| broker.id != node);
+        OtherReplicas(others.filter_map(|broker| peer(broker.id)).collect::<BTreeMap<_, _>>().into())
+    }
+
+    /// The batches with which the replica on `at.leader` continues this log, and its high watermark. There are none if
+    /// the two logs diverge.
+    pub(super) async fn continuation(
+        &self,
+        id: TopicIdPartition,
+        at: &FetchPosition,
+    ) -> Result<(Bytes, Offset), NoCopy> {
+        let data = self.call(at.leader, &request(id, at.from, at.last_epoch).with_max_wait_ms(0)).await?;
+        Ok((data.records.unwrap_or_default(), data.high_watermark))
+    }
+
     /// The batches that `broker` has in `offsets`.
     pub(super) async fn copy(
         &self,
@@ -115,8 +140,15 @@ impl OtherReplicas {
         id: TopicIdPartition,
         from: Offset,
     ) -> Result<(Vec<(Range<Offset>, Bytes)>, Offset), NoCopy> {
+        let data = self.call(broker, &request(id, from, -1)).await?;
+        let batches = ottla_records::batches(data.records.unwrap_or_default()).map_while(Result::ok);
+        let batches = batches.map(|(header, batch)| (header.base_offset..header.next_offset(), batch));
+        Ok((batches.filter(|(offsets, _)| offsets.end > from).collect(), data.high_watermark))
+    }
+
+    async fn call(&self, broker: BrokerId, request: &FetchRequest) -> Result<PartitionData, NoCopy> {
         let peer = self.0.lock().get(&broker).cloned().ok_or(NoCopy::Unreachable)?;
-        let response = peer.call(VERSION, &request(id, from), TIMEOUT).await.map_err(|failed| {
+        let response = peer.call(VERSION, request, TIMEOUT).await.map_err(|failed| {
             tracing::debug!(%broker, %failed, "repair fetch failed");
             self.0.lock().remove(&broker);
             NoCopy::Unreachable
@@ -126,16 +158,15 @@ impl OtherReplicas {
         if data.error_code != 0 {
             return Err(NoCopy::Refused(ErrorCode::from_code(data.error_code)));
         }
-        let batches = ottla_records::batches(data.records.unwrap_or_default()).map_while(Result::ok);
-        let batches = batches.map(|(header, batch)| (header.base_offset..header.next_offset(), batch));
-        Ok((batches.filter(|(offsets, _)| offsets.end > from).collect(), data.high_watermark))
+        Ok(data)
     }
 }
 
-fn request(id: TopicIdPartition, from: Offset) -> FetchRequest {
+fn request(id: TopicIdPartition, from: Offset, last_epoch: LeaderEpoch) -> FetchRequest {
     let wanted = FetchPartition::default()
         .with_partition(id.partition)
         .with_fetch_offset(from)
+        .with_last_fetched_epoch(last_epoch)
         .with_partition_max_bytes(FETCH_BYTES);
     let mut request = FetchRequest::default()
         .with_replica_state(ReplicaState::default().with_replica_id(WireBrokerId(DEBUGGING_CONSUMER)))

@@ -91,7 +91,7 @@ impl BalancerSight {
         self.presences.gone(image, RESTART_MAX.min(policy.gone_after), now)
     }
 
-    /// The brokers for which waiting is in vain. A full one fences itself, and only moves can relieve it.
+    /// The brokers for which waiting is in vain. A full one cannot catch up, and only moves can relieve it.
     pub fn stalled(&self, policy: &BalancePolicy, now: Instant) -> Vec<BrokerId> {
         let overfull = self.usage.overfull(policy.disk_percent_max);
         let is_fresh = |at: &Instant| now.duration_since(*at) < REPORT_TIMEOUT;
