@@ -12,7 +12,7 @@ use arc_swap::ArcSwap;
 
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::ProducerId;
-use ottla_metadata::{Metadata, ProducerIdSpace};
+use ottla_metadata::{Metadata, ProducerIdSpace, is_restored_producer};
 
 /// A reserved range with the next id in it.
 struct Block {
@@ -49,9 +49,10 @@ impl ProducerIds {
     /// retries (`RPCProducerIdManager`).
     pub async fn next(&self, metadata: &Metadata) -> Result<ProducerId, ErrorCode> {
         let block = self.block.load_full();
-        // A mirror may have raised the floor since the block was reserved.
-        let floor = ProducerIdSpace::of(&metadata.image()).floor;
-        if let Some(id) = block.take().filter(|id| *id >= floor) {
+        // A mirror or a restore may have raised the floor since the block was reserved.
+        let image = metadata.image();
+        let floor = ProducerIdSpace::of(&image).floor;
+        if let Some(id) = block.take().filter(|id| *id >= floor && !is_restored_producer(&image, *id)) {
             return Ok(id);
         }
         match metadata.allocate_producer_ids().await {

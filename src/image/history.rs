@@ -11,7 +11,7 @@ use crate::record::MetadataRecord;
 use crate::settings::ResourceKind;
 use ottla_base::ids::{KafkaUuid, WallMillis};
 
-const RESOURCE: &str = "quorum";
+pub(crate) const RESOURCE: &str = "quorum";
 const KEY: &str = "history";
 
 /// The history of a metadata log. The default is that of every cluster whose founder did not write one.

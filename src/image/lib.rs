@@ -30,6 +30,7 @@ pub mod jobs;
 pub mod members;
 pub mod partitions;
 pub mod record;
+pub mod restored_producers;
 pub mod settings;
 pub mod tier;
 pub mod tier_notes;

@@ -14,9 +14,10 @@ use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId};
 use ottla_encryption::{KeyRing, KeySettings};
 use ottla_metadata::{
     ClusterImage, Member, MemberEndpoint, Recovery, StoredMetadata, StoredPayload, SurvivingCopy, VoterId,
+    with_restored_producers,
 };
 use ottla_peer::Address;
-use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir};
+use ottla_storage::dirs::{DataDir, DirOptions, Identity, LockedDir, is_unrecovered_copy};
 use ottla_storage::engine::{EngineOptions, VALUE_FILE_BYTES_MAX};
 use ottla_storage::findings::Severity;
 use ottla_storage::meta_store::RocksMetaStore;
@@ -142,6 +143,9 @@ impl Rescue {
         lines.push(
             "  any records and metadata changes written to the cluster after this node's last metadata update".into(),
         );
+        if self.mixes_backups() {
+            lines.push("  all or part of the transactions that were in progress while the backups were taken".into());
+        }
         if !behind.is_empty() {
             let fate = match is_alone {
                 true => "these partitions will go online without the missing records",
@@ -209,6 +213,7 @@ impl Rescue {
             return self.finish();
         }
         let image = self.recovery.image(&self.stored.image)?;
+        let image = if self.mixes_backups() { with_restored_producers(&image) } else { image };
         let store = open()?;
         progress(&format!("copying the metadata to {}", aside.display()));
         store.back_up(&aside).map_err(failed)?;
@@ -223,6 +228,14 @@ impl Rescue {
             commit_all(&self.env, directory, &in_sync).map_err(|why| format!("{why}. Run the command again"))?;
         }
         self.finish()
+    }
+
+    /// True if the cluster will have records from different instants: this node was restored from a backup, and does
+    /// not have an in-sync replica of every partition.
+    fn mixes_backups(&self) -> bool {
+        let has_any = |copy| !self.recovery.partitions(&self.stored.image, copy).is_empty();
+        self.directories.iter().any(|directory| is_unrecovered_copy(&directory.path))
+            && (has_any(SurvivingCopy::Behind) || has_any(SurvivingCopy::Missing))
     }
 
     fn finish(&self) -> Result<String, String> {

@@ -27,6 +27,7 @@ mod descriptors;
 mod disks;
 mod first_users;
 mod follow;
+mod hanging_transactions;
 mod intact;
 mod lifecycle;
 mod memory;
@@ -646,6 +647,7 @@ async fn observe(
         spawn_vital(env, "health", collector.clone().watch());
     }
     collector.answer_inquiries();
+    hanging_transactions::start(services, &collector);
     // A simulation runs for hours of its own time, and has no use for the history.
     if !env.is_simulated() {
         spawn_vital(env, "history", collector.clone().keep_history());

@@ -107,7 +107,8 @@ impl KafkaClient {
         Ok(writes)
     }
 
-    async fn judged_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
+    /// As [`KafkaClient::open_transactions`], without the groups and clients.
+    pub async fn judged_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
         let asked = UnstableWritesInquiry { topics: topics.map(|names| names.iter().map(|it| (*it).into()).collect()) };
         let Gathered { answers, mut silent } = self.ask_all(&asked).await?;
         let left_out = answers.iter().map(|(_, answer)| answer.left_out).sum();
@@ -163,8 +164,8 @@ impl KafkaClient {
         is_complete
     }
 
-    /// Sends the marker once: a repeated one could end a later transaction of the producer.
-    async fn write_abort_marker(&self, write: &UnstableWrite) -> Result<(), ClientError> {
+    /// Aborts a write that is hanging. Sends the marker once: a repeated one could end a later transaction.
+    pub async fn write_abort_marker(&self, write: &UnstableWrite) -> Result<(), ClientError> {
         let topic = WritableTxnMarkerTopic::default().with_name(text(&write.topic).into());
         let marker = WritableTxnMarker::default()
             .with_producer_id(write.producer_id.into())

@@ -37,6 +37,7 @@ use super::message::STRING_BYTES_MAX;
 use super::shard::{Decision, DecisionContext, RequestId, Shard, TimerChange};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, ProducerId, ProducerIdentity};
+use ottla_image::restored_producers::is_restored_producer;
 
 /// Requests that wait for one transaction to be complete; more are sent away at once.
 const WAITING_MAX: usize = 100;
@@ -118,9 +119,11 @@ impl TransactionShard {
         }
         let held_epoch = request.held.map(|held| held.epoch);
         let is_behind = held_epoch.is_some_and(|epoch| entry.has_raised(epoch));
+        // Partitions may know higher epochs of a restored producer than its coordinator does.
+        let is_restored = is_restored_producer(context.image, value.producer_id);
         // An abort may have raised the last epoch, to one in which no producer can work.
         let is_current = held_epoch.is_none_or(|epoch| epoch == value.producer_epoch)
-            || (is_behind && value.producer_epoch > EPOCH_MAX);
+            || (is_behind && (value.producer_epoch > EPOCH_MAX || is_restored));
         let next = match request.new_producer_id {
             _ if !is_current && is_behind => {
                 let again = value.initialized(value.producer(), timeout_ms, now, version);
@@ -128,7 +131,7 @@ impl TransactionShard {
                 return answer(TransactionValue { previous_producer_id, ..again }, held_epoch);
             }
             _ if !is_current => return Decision::refuse(id, ErrorCode::ProducerFenced),
-            _ if !value.is_used_up() => {
+            _ if !value.is_used_up() && !is_restored => {
                 ProducerIdentity { id: value.producer_id, epoch: value.producer_epoch.saturating_add(1) }
             }
             Some(new) => ProducerIdentity { id: new, epoch: 0 },
@@ -367,6 +370,14 @@ impl Shard for TransactionShard {
     fn decide(&self, context: &DecisionContext<'_>, request: TransactionRequest, id: RequestId) -> Decision<Self> {
         match request {
             TransactionRequest::InitTransactionalId(request) => self.init(context, request, id),
+            // Its next commit would include whatever it has left open in the backup of a partition.
+            TransactionRequest::AddPartitions(AddPartitions { producer, .. })
+            | TransactionRequest::VerifyPartitions(VerifyPartitions { producer, .. })
+            | TransactionRequest::EndTransaction(EndTransaction { producer, .. })
+                if is_restored_producer(context.image, producer.id) =>
+            {
+                Decision::refuse(id, ErrorCode::ProducerFenced)
+            }
             TransactionRequest::AddPartitions(request) => self.add_partitions(context, request, id),
             TransactionRequest::VerifyPartitions(request) => {
                 let verified = self.verify_partitions(&request).map(TransactionAnswer::VerifyPartitions);

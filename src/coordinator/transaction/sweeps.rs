@@ -3,9 +3,10 @@
 //!
 //! Invariant: one decision writes about [`SWEEP_BYTES`] at most, or a single record; the rest follows at once.
 
-use super::record::{TransactionRecord, TransactionTopic, TransactionValue};
+use super::record::{TransactionRecord, TransactionState, TransactionTopic, TransactionValue};
 use super::{PreparedTransaction, TransactionShard, TransactionTimer, raised_by_abort};
 use crate::shard::{Decision, DecisionContext, TimerChange};
+use ottla_image::restored_producers::is_restored_producer;
 
 /// Well below the largest batch of `__transaction_state` (1 MiB).
 const SWEEP_BYTES: usize = 256 * 1024;
@@ -48,12 +49,16 @@ impl TransactionShard {
         after(context, TransactionTimer::Expiry, pause_ms)
     }
 
-    /// Aborts transactions that have been open for longer than their timeout.
+    /// Aborts transactions that have been open for longer than their timeout, or since before a restore.
     pub(super) fn abort_timed_out(&self, context: &DecisionContext<'_>) -> Decision<TransactionShard> {
         let version = context.image.features.transaction_version();
         let mut decision: Decision<TransactionShard> = Decision::nothing();
         let (mut batch, mut prepared) = (SweepBatch::default(), Vec::new());
-        let late = self.ids.iter().filter(|(_, entry)| entry.value.is_timed_out(context.now));
+        let is_abandoned = |value: &TransactionValue| {
+            value.state == TransactionState::Ongoing && is_restored_producer(context.image, value.producer_id)
+        };
+        let late =
+            self.ids.iter().filter(|(_, entry)| entry.value.is_timed_out(context.now) || is_abandoned(&entry.value));
         for (id, entry) in late {
             if !batch.take(RECORD_BYTES + id.len() + bytes_of(&entry.value)) {
                 break;

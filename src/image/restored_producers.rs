@@ -1,0 +1,26 @@
+//! The producers that were active before the cluster was restored from backups. Pure.
+//!
+//! Each node's backup is from another instant, so a coordinator and a partition may disagree about such a producer's
+//! epoch and open transaction. Its ID is therefore never used for a transaction again, and what it has left open is
+//! aborted. The boundary is a setting beside the [`crate::history`], which every release keeps.
+
+use crate::ClusterImage;
+use crate::history::RESOURCE;
+use crate::record::MetadataRecord;
+use crate::settings::ResourceKind;
+use ottla_base::ids::ProducerId;
+
+const KEY: &str = "restored.producers.below";
+
+/// `image`, in which all producer IDs that it has given out count as restored.
+pub fn with_restored_producers(image: &ClusterImage) -> ClusterImage {
+    let value = Some(image.producer_ids.to_string());
+    let record = MetadataRecord::Config { kind: ResourceKind::Broker, name: RESOURCE.into(), key: KEY.into(), value };
+    ClusterImage { index: image.index, ..image.replay(&[record]) }
+}
+
+/// True if the producer got its ID before the latest restore.
+pub fn is_restored_producer(image: &ClusterImage, producer: ProducerId) -> bool {
+    let settings = image.settings.of(ResourceKind::Broker, RESOURCE);
+    settings.get(KEY).and_then(|below| below.parse().ok()).is_some_and(|below| (0..below).contains(&producer))
+}
