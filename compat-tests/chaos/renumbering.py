@@ -8,12 +8,15 @@ all unacknowledged records, including those that are already stored.
 import logging
 import re
 import sys
+import time
 from collections.abc import Callable, Iterable
 
 # The name of a broker thread ends with the broker's ID.
 PLACE = r" .*?\[thrd:\S+/(?P<broker>\d+)\]: .*?\S+ \[(?P<partition>\d+)\]"
 REJECTION = re.compile(f"MSGSET{PLACE}.*encountered error: (?!.*out of order)")
 GAP = re.compile(f"ERRSEQ{PLACE}")
+# The gap follows the rejection by one request, which a fault may delay.
+GAP_DELAY_MAX_S = 30
 
 
 class Renumbering(logging.Handler):
@@ -24,17 +27,20 @@ class Renumbering(logging.Handler):
         self.unacknowledged = unacknowledged
         # (partition, number) of the records that may be stored twice.
         self.records: set[tuple[int, int]] = set()
-        self.rejected_by: dict[str, str] = {}
+        # By partition, the broker that last rejected a batch, and when.
+        self.rejections: dict[str, tuple[str, float]] = {}
         logger = logging.Logger("producer")
         logger.addHandler(self)
         self.settings = {"debug": "msg", "logger": logger}
 
     def emit(self, record: logging.LogRecord) -> None:
-        """A gap that is reported by the broker that rejected the missing batch excuses nothing."""
+        """A gap excuses duplicates only after a recent rejection by another broker."""
         line = record.getMessage()
         if record.levelno > logging.DEBUG or line.startswith("ERRSEQ"):
             print(line, file=sys.stderr)
         if rejection := REJECTION.match(line):
-            self.rejected_by[rejection["partition"]] = rejection["broker"]
-        elif (gap := GAP.match(line)) and self.rejected_by.get(gap["partition"]) != gap["broker"]:
-            self.records.update(self.unacknowledged())
+            self.rejections[rejection["partition"]] = (rejection["broker"], time.monotonic())
+        elif (gap := GAP.match(line)) and gap["partition"] in self.rejections:
+            broker, at = self.rejections[gap["partition"]]
+            if broker != gap["broker"] and time.monotonic() - at <= GAP_DELAY_MAX_S:
+                self.records.update(self.unacknowledged())
