@@ -21,6 +21,10 @@ from harness.report import Unavailable
 CONTROL = struct.Struct("=q5q496s")
 # The alignment of direct I/O.
 PAGE_BYTES = 4096
+FILE_HEADER_BYTES = 16
+# Magic, flags, position, unsynced bytes, bytes of values and of rows, checksum.
+GROUP_HEADER = struct.Struct(">4sBQIIII")
+GROUP_MAGIC, PADDED = b"OVG2", 4
 
 
 class Fault(IntFlag):
@@ -127,3 +131,16 @@ def flip_random_bit(path: Path, chance: Random) -> int | None:
     at = chance.randrange(used)
     flip_bit(path, at, chance.randrange(8))
     return at
+
+
+def last_group(content: bytes) -> range:
+    """The bytes of the last write group of a value file. The old groups of a reused file begin elsewhere."""
+    found = range(0)
+    at = FILE_HEADER_BYTES
+    while at + GROUP_HEADER.size <= len(content):
+        magic, flags, position, _, values, rows, _ = GROUP_HEADER.unpack_from(content, at)
+        if (magic, position) != (GROUP_MAGIC, at):
+            break
+        found = range(at, at + GROUP_HEADER.size + values + rows)
+        at = -(-found.stop // PAGE_BYTES) * PAGE_BYTES if flags & PADDED else found.stop
+    return found

@@ -12,6 +12,7 @@ from random import Random
 import backup_actions
 import delay_actions
 import disk_actions
+import layout
 import mirror_actions
 import node_actions
 import tier_actions
@@ -35,6 +36,8 @@ class Action:
 
 
 ACTIONS = {action.name: action for action in [
+    # `plan.draw` makes this the first step. It takes effect when the cluster is created.
+    Action("layout", "nodes", lambda _, chance: str(layout.draw(chance)), 0, during_upgrade=True),
     Action("restart", "nodes", node_actions.restart, 3, during_upgrade=True),
     Action("kill", "nodes", node_actions.kill, 4, during_upgrade=True),
     Action("replace-disk", "nodes", node_actions.replace_disk),
@@ -50,8 +53,10 @@ ACTIONS = {action.name: action for action in [
     Action("delete-records", "topics", topic_actions.delete_records, 3, during_upgrade=True),
     Action("retention", "topics", topic_actions.retention, during_upgrade=True),
     Action("compaction", "topics", topic_actions.compaction, 3, during_upgrade=True),
+    Action("long-absence", "topics", topic_actions.long_absence),
     Action("seal", "disks", disk_actions.seal, 3),
     Action("full-disk", "disks", disk_actions.full_disk, 1, Need.VOLUMES),
+    Action("full-disks", "disks", disk_actions.full_disks, 1, Need.VOLUMES),
     Action("full-compaction", "sick-disk", disk_actions.full_compaction, 1, Need.VOLUMES),
     Action("hung-disk", "sick-disk", disk_actions.hung_disk, 2, Need.COMPILER),
     Action("read-errors", "sick-disk", disk_actions.read_errors, 1, Need.COMPILER),
@@ -59,6 +64,7 @@ ACTIONS = {action.name: action for action in [
     Action("corrupt-sealed", "sick-disk", disk_actions.corrupt_sealed, 2),
     Action("corrupt-index", "sick-disk", disk_actions.corrupt_index, 1),
     Action("missing-sealed", "sick-disk", disk_actions.missing_sealed, 1),
+    Action("damaged-last-write", "sick-disk", disk_actions.damaged_last_write),
     Action("upload", "tier", tier_actions.upload, 6, Need.TIER, during_upgrade=True),
     Action("bucket-outage", "tier", tier_actions.bucket_outage, 2, Need.TIER),
     Action("rebuild-manifest", "tier", tier_actions.rebuild_manifest, 2, Need.TIER, after="upload"),

@@ -8,31 +8,22 @@ from random import Random
 
 from checks import compare_leaders
 from deployment import TOPICS, Backup, Deployment
-from failures import Violation, eventually, require
+from failures import Violation, eventually
 from harness.cluster import Node
 from model import PARTITIONS
 
 
 def backup(cluster: Deployment, chance: Random) -> str:
-    """Backs up every node, under the load of the producer and the consumer.
-
-    Transactions pause: the backups differ in age, so a restore could tear a transaction or leave it open.
-    """
-    def require_no_open_transaction() -> None:
-        for topic, index, partition in cluster.model.partitions():
-            log = cluster.reader.read(cluster.reader.placement(topic, index).leader, topic, index)
-            require(log.last_stable_offset == log.high_watermark, f"{partition.name} has an open transaction")
-
+    """Backs up every node, under the load of all clients."""
     shutil.rmtree(cluster.work / "backup", ignore_errors=True)
     (cluster.work / "backup").mkdir()
     folders = {node.number: cluster.work / "backup" / f"node-{node.number}" for node in cluster.nodes}
-    with cluster.workload.stopped(cluster.workload.transactions):
-        eventually("unserved", require_no_open_transaction)
-        eventually("unserved", lambda: compare_leaders(cluster))
-        before = cluster.model.expectations()
-        for node in chance.sample(cluster.nodes, len(cluster.nodes)):
-            cluster.back_up(node, folders[node.number])
-        cluster.backup = Backup(folders, cluster.model.as_of(before), cluster.drained, cluster.delays.backed_up())
+    before = cluster.model.expectations()
+    # This waits for the markers of the transactions that were acknowledged before.
+    eventually("unserved", lambda: compare_leaders(cluster))
+    for node in chance.sample(cluster.nodes, len(cluster.nodes)):
+        cluster.back_up(node, folders[node.number])
+    cluster.backup = Backup(folders, cluster.model.as_of(before), cluster.drained, cluster.delays.backed_up())
     for folder in folders.values():
         cluster.verify(folder)
     return f"nodes {list(folders)}"
@@ -45,7 +36,7 @@ def restore(cluster: Deployment, _: Random) -> str | None:
     with cluster.workload.stopped():
         cluster.kill()
         for node in cluster.nodes:
-            shutil.rmtree(node.data)
+            cluster.delete_data(node)
         cluster.nodes = [node for node in (*cluster.voting, cluster.spare) if node.number in saved.folders]
         for node in cluster.nodes:
             restore_node(cluster, node, saved.folders[node.number])
@@ -59,7 +50,7 @@ def restore(cluster: Deployment, _: Random) -> str | None:
 
 
 def restore_node(cluster: Deployment, node: Node, folder: Path) -> None:
-    cluster.ottla_on(node, "restore", folder, node.data)
+    cluster.ottla_on(node, "restore", folder, *cluster.directories(node))
     if cluster.tier:
         shutil.copy(folder.with_suffix(".ring"), node.data / "key-ring")
 

@@ -22,7 +22,7 @@ def check_all(cluster: Deployment) -> None:
     eventually("no-delivery", lambda: cluster.delays.compare(cluster.reader))
     if tier := cluster.tier:
         eventually("unserved", lambda: compare_tiered(cluster))
-        eventually("erased-record", lambda: tier.search(*(node.data for node in cluster.nodes)))
+        eventually("erased-record", lambda: tier.search(*cluster.all_directories()))
     check_no_alarm(cluster)
 
 

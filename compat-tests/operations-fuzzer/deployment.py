@@ -17,6 +17,7 @@ from harness.broker import Target
 from harness.cluster import Cluster, ClusterTarget, Node
 from harness.sick_disk import SickDisk
 from harness.volume import Volume
+from layout import Layout
 from model import PARTITIONS, Model, Topics
 from reader import TIMEOUT_S, Reader
 from tier_books import TIER_TOPICS, TierBooks
@@ -73,15 +74,16 @@ class Backup:
 
 
 class Deployment(Cluster):
-    """Three nodes that are brokers and voters. The first drain adds `spare`, which is only a broker."""
+    """Three nodes that are brokers and voters. The layout or the first drain adds `spare`, which is only a broker."""
 
-    def __init__(self, work: Path, needs: set[Need], previous_binary: str | None) -> None:
+    def __init__(self, work: Path, needs: set[Need], previous_binary: str | None, layout: Layout) -> None:
         self.tier = TierBooks(work / "bucket", work / "root.key") if Need.TIER in needs else None
         settings = {**SETTINGS, **(MIRROR_SETTINGS if Need.SECOND_CLUSTER in needs else {})}
         super().__init__(work, 3, {**settings, **(self.tier.settings() if self.tier else {})}, brokers=1)
         self.work = work
         self.needs = needs
-        self.spare: Node = self.nodes.pop()
+        self.layout = layout
+        self.spare: Node = self.nodes[-1] if layout.has_fourth_broker else self.nodes.pop()
         self.model = Model()
         self.delays = DelayBooks("later", "delivered")
         self.workload = Workload(self.model, self.bootstrap)
@@ -99,13 +101,15 @@ class Deployment(Cluster):
 
     def launch(self) -> None:
         """Starts the nodes, creates the topics and starts the clients. Call `close` even if this fails."""
-        for node in (*self.nodes, self.spare):
+        for node in (*self.voting, self.spare):
             if Need.VOLUMES in self.needs:
                 volume = self.cleanup.enter_context(Volume("tmpfs", self.work / f"node-{node.number}", VOLUME_BYTES))
                 self.volumes[node.number] = volume
                 node.data = volume.path / "data"
                 # A page of tmpfs cannot be evicted, so a flipped bit would be hidden in a page that is trusted.
                 node.settings["ottla.read.verification.ms"] = "0"
+            node.settings.update(self.layout.settings.get(node.number, {}))
+            node.settings["log.dirs"] = ",".join(map(str, self.directories(node)))
             if Need.COMPILER in self.needs:
                 self.disks[node.number] = SickDisk(node)
         if self.tier:
@@ -124,6 +128,17 @@ class Deployment(Cluster):
             client.stopping.set()
         self.kill()
         self.cleanup.close()
+
+    def directories(self, node: Node) -> list[Path]:
+        """The path of the second begins with that of the first, so a `SickDisk` affects both."""
+        return [node.data, Path(f"{node.data}-2")] if node.number in self.layout.two_directories else [node.data]
+
+    def all_directories(self) -> list[Path]:
+        return [directory for node in self.nodes for directory in self.directories(node)]
+
+    def delete_data(self, node: Node) -> None:
+        for directory in self.directories(node):
+            shutil.rmtree(directory)
 
     def outdated(self) -> list[Node]:
         """The nodes that still run the previous release."""
@@ -213,8 +228,8 @@ class Deployment(Cluster):
             raise Violation("crash", f"node {node.number} exits with code {code} after SIGTERM:\n{node.log_tail(10)}")
 
     def replace_disk(self, node: Node) -> None:
-        """Gives a stopped node an empty, formatted directory."""
-        shutil.rmtree(node.data)
+        """Gives a stopped node empty, formatted directories."""
+        self.delete_data(node)
         self.format(node)
 
     def _client_command(self, *words: str | Path) -> list[str | Path]:

@@ -1,9 +1,10 @@
 """Disks that hang, fail reads, hold damaged files or fill up.
 
-Each action affects one node, and returns only after that node is repaired, so every record always has two good copies.
+Each action damages one node at most, and returns only after it is repaired, so every record always has two good copies.
 """
 
 import shutil
+import signal
 import time
 from contextlib import suppress
 from pathlib import Path
@@ -11,13 +12,13 @@ from random import Random
 
 from confluent_kafka import Producer
 
-from checks import await_service
-from deployment import VOLUME_BYTES, Deployment
+from checks import await_service, compare_leaders
+from deployment import EVENTS, VOLUME_BYTES, Deployment
 from failures import LIMIT_S, POLL_S, NotYet, Violation, eventually, require
 from harness import admin_requests
 from harness.cluster import Node
 from harness.operated import produce
-from harness.sick_disk import Fault, flip_bit, flip_random_bit
+from harness.sick_disk import Fault, flip_bit, flip_random_bit, last_group
 from topic_actions import configure
 
 SCRUB_PASSES = "ottla_scrub_passes_total"
@@ -26,7 +27,9 @@ DAMAGE_GAUGES = ("ottla_damaged_replica_count", "ottla_damaged_file_count")
 RESERVE_BYTES = VOLUME_BYTES // 20
 BULK, BULK_PARTITIONS, BULK_VALUE_BYTES = "bulk", 16, 10_000
 COMPACTION_WATCH_S = 4
-SCRATCH = "scratch"
+SCRATCH, LOCAL = "scratch", "local"
+# How long the disks stay full, which includes any failover that this causes.
+FULL_WATCH_S = 10
 
 
 def seal(cluster: Deployment, _: Random) -> str:
@@ -75,7 +78,7 @@ def missing_sealed(cluster: Deployment, chance: Random) -> str:
     node = _choose_leader(cluster, chance)
     _seal(cluster, [node])
     cluster.stop_node(node)
-    files = _files(node, "sealed/*.sealed")
+    files = _files(cluster, node, "sealed/*.sealed")
     files = chance.sample(files, min(len(files), chance.choice([1, len(files)])))
     print(f"     deleting {[path.name for path in files]} on node {node.number}", flush=True)
     for path in files:
@@ -85,20 +88,76 @@ def missing_sealed(cluster: Deployment, chance: Random) -> str:
     return f"{len(files)} files on node {node.number}"
 
 
-def full_disk(cluster: Deployment, chance: Random) -> str:
-    """Another program fills the volume into the reserve. The other nodes must serve until it frees the space."""
-    node = _choose_leader(cluster, chance)
-    volume = cluster.volumes[node.number]
+def damaged_last_write(cluster: Deployment, chance: Random) -> str | None:
+    """All nodes crash at once, and a bit flips in the last write of one."""
+    node = chance.choice(cluster.nodes)
+    if len(cluster.directories(node)) > 1:
+        return None
+    for other in cluster.nodes:
+        other.signal(signal.SIGSTOP)
+    cluster.kill()
+    path = _files(cluster, node, "values/*.values")[-1]
+    if group := last_group(path.read_bytes()):
+        flip_bit(path, chance.choice(group), chance.randrange(8))
+    try:
+        cluster.start_missing()
+    except RuntimeError:
+        # The write was also in the index, so the node cannot drop it. That is a lost disk.
+        if "previously flushed data is unreadable" not in node.log_tail():
+            raise
+        node.kill()
+        cluster.replace_disk(node)
+        cluster.start_missing()
+    return f"node {node.number}" if group else None
 
+
+def full_disk(cluster: Deployment, chance: Random) -> str:
+    """Another program fills a volume into the reserve. The other nodes must serve until it frees the space."""
+    node = _choose_leader(cluster, chance)
+    has_local_topic = chance.random() < 0.5
+    if has_local_topic:
+        admin_requests.create_topic(node.bootstrap, LOCAL, [node.number], {"min.insync.replicas": "1"}, 1)
+        cluster.await_topic(LOCAL, 1)
+    _fill_up(cluster, [node])
+    await_service(cluster)
+    cluster.volumes[node.number].give_back()
+    if has_local_topic:
+        cluster.delete_topic(LOCAL)
+    return f"node {node.number}" + (", which has an unreplicated topic" if has_local_topic else "")
+
+
+def full_disks(cluster: Deployment, _: Random) -> str:
+    """All volumes fill together. Consumers must still read and commit."""
+    def require_commit() -> None:
+        coordinator = cluster.reader.call(cluster.nodes[0].number, "FindCoordinator", 0, key="full")
+        require(not coordinator["error_code"], f"FindCoordinator returns {coordinator}")
+        offset = {"partition_index": 0, "committed_offset": 1, "committed_metadata": ""}
+        response = cluster.reader.call(coordinator["node_id"], "OffsetCommit", 2, group_id="full", member_id="",
+                                       generation_id_or_member_epoch=-1, retention_time_ms=-1,
+                                       topics=[{"name": EVENTS, "partitions": [offset]}])
+        require(not response["topics"][0]["partitions"][0]["error_code"], f"OffsetCommit returns {response}")
+
+    # An open transaction would block the read of everything that was acknowledged behind it.
+    with cluster.workload.stopped(cluster.workload.transactions):
+        _fill_up(cluster, cluster.nodes)
+        deadline = time.monotonic() + FULL_WATCH_S
+        while time.monotonic() < deadline:
+            eventually("unserved", require_commit)
+            eventually("unserved", lambda: compare_leaders(cluster))
+            time.sleep(POLL_S)
+        for node in cluster.nodes:
+            cluster.volumes[node.number].give_back()
+    return f"nodes {[node.number for node in cluster.nodes]}"
+
+
+def _fill_up(cluster: Deployment, nodes: list[Node]) -> None:
     def require_reported() -> None:
-        # The node frees some space of its own, such as spare value files.
-        volume.leave(RESERVE_BYTES * 3 // 4)
-        require(cluster.alarm(), f"`ottla status` is healthy, but the disk of node {node.number} is full")
+        # A node frees some space of its own, such as spare value files.
+        for node in nodes:
+            cluster.volumes[node.number].leave(RESERVE_BYTES * 7 // 8)
+        require(cluster.alarm(), f"`ottla status` is healthy, but the disk of node {nodes[0].number} is full")
 
     eventually("healthy-but-unserved", require_reported)
-    await_service(cluster)
-    volume.give_back()
-    return f"node {node.number}"
 
 
 def full_compaction(cluster: Deployment, chance: Random) -> str:
@@ -148,7 +207,7 @@ def _corrupt(cluster: Deployment, chance: Random, pattern: str) -> str:
         _seal(cluster, [node])
 
     def flip() -> str:
-        files = _files(node, pattern)
+        files = _files(cluster, node, pattern)
         for path in chance.sample(files, len(files)):
             # The node deletes, renames and truncates files at any time.
             with suppress(FileNotFoundError, ValueError):
@@ -215,20 +274,24 @@ def _choose_leader(cluster: Deployment, chance: Random) -> Node:
     return node
 
 
-def _files(node: Node, pattern: str) -> list[Path]:
-    return sorted((node.data / "records").glob(pattern))
+def _files(cluster: Deployment, node: Node, pattern: str) -> list[Path]:
+    return sorted(path for directory in cluster.directories(node) for path in (directory / "records").glob(pattern))
 
 
 def _seal(cluster: Deployment, nodes: list[Node]) -> None:
     """A node seals a small value file only if it holds a deleted batch, so this writes one and deletes it."""
     def sealed(node: Node) -> set[Path]:
-        return set(_files(node, "sealed/*.sealed"))
+        return set(_files(cluster, node, "sealed/*.sealed"))
 
     before = [sealed(node) for node in nodes]
     replicas = [node.number for node in nodes]
-    admin_requests.create_topic(nodes[0].bootstrap, SCRATCH, replicas, {"min.insync.replicas": "1"}, 1)
-    cluster.await_topic(SCRATCH, 1)
-    produce(nodes[0].bootstrap, SCRATCH)
-    cluster.delete_topic(SCRATCH)
+    # The second topic gets the other directory of a node that has two.
+    topics = [f"{SCRATCH}-{number}" for number in range(2 if cluster.layout.two_directories else 1)]
+    for topic in topics:
+        admin_requests.create_topic(nodes[0].bootstrap, topic, replicas, {"min.insync.replicas": "1"}, 1)
+        cluster.await_topic(topic, 1)
+        produce(nodes[0].bootstrap, topic)
+    for topic in topics:
+        cluster.delete_topic(topic)
     for node, files in zip(nodes, before):
         eventually("no-sealing", lambda: require(sealed(node) - files, f"node {node.number} has no new sealed file"))

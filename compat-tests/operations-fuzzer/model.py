@@ -5,6 +5,7 @@ and then compares: all of the expectation must be there, and whatever is there m
 """
 
 import copy
+import math
 import threading
 from dataclasses import dataclass, field
 from enum import Enum
@@ -73,6 +74,8 @@ class Partition:
     start: int = 0
     # Retention may delete records with an earlier timestamp.
     expired_before_ms: int = 0
+    # Compaction may have removed tombstones.
+    may_lack_tombstones: bool = False
 
     def commits_of(self, group: str) -> list[Commit]:
         return self.commits.setdefault(group, [Commit(NO_OFFSET, Outcome(State.DURABLE))])
@@ -90,6 +93,11 @@ class Partition:
             self._accept(offset, record, f"{self.name} at offset {offset} {where}")
         latest = {record.key: offset for offset, record in sorted(found.items())}
         missing = [self.writes[serial] for serial in expected.serials - {record.serial for record in found.values()}]
+        for write in missing:
+            if write.record.value is None and NO_OFFSET < latest.get(write.record.key, NO_OFFSET) < (write.offset or 0):
+                raise Violation("deleted-record", f"{self.name} {where} has key {write.record.key!r}, but lacks its "
+                                                  f"tombstone at offset {write.offset}")
+        missing = self._without_deleted_keys(missing)
         if lost := sorted(write.offset or 0 for write in missing if not self._may_be_missing(write, latest)):
             raise Violation("lost-record", f"{self.name} {where} lacks {len(lost)} acknowledged records, "
                                            f"at offsets {lost[:10]}")
@@ -105,13 +113,14 @@ class Partition:
                                                   f"{commits[last].offset} was acknowledged")
 
     def roll_back(self, expected: Expectation) -> None:
-        """Makes everything optional that became durable after the expectation was taken."""
+        """Makes everything optional that became durable after the expectation was taken, each part of a transaction
+        by itself."""
         for serial, write in self.writes.items():
-            if serial not in expected.serials and write.outcome.state is State.DURABLE:
+            if serial not in expected.serials and write.outcome.state is not State.INVISIBLE:
                 write.outcome = Outcome()
         for group, commits in self.commits.items():
             for commit in commits[expected.last_commits.get(group, 0) + 1:]:
-                if commit.outcome.state is State.DURABLE:
+                if commit.outcome.state is not State.INVISIBLE:
                     commit.outcome = Outcome()
 
     def _accept(self, offset: int, record: Record, place: str) -> None:
@@ -126,6 +135,15 @@ class Partition:
             raise Violation("moved-record", f"{place}: record {record.serial} belongs at offset {write.offset}")
         write.offset = offset
         write.outcome.state = State.DURABLE
+
+    def _without_deleted_keys(self, writes: list[Write]) -> list[Write]:
+        """Leaves out those that may have been removed together with a tombstone."""
+        deleted_to: dict[bytes, float] = {}
+        for write in self.writes.values() if self.may_lack_tombstones else ():
+            if write.record.value is None and write.outcome.state is not State.INVISIBLE:
+                offset = math.inf if write.offset is None else write.offset
+                deleted_to[write.record.key] = max(offset, deleted_to.get(write.record.key, NO_OFFSET))
+        return [write for write in writes if (write.offset or 0) > deleted_to.get(write.record.key, NO_OFFSET)]
 
     def _may_be_missing(self, write: Write, latest: dict[bytes, int]) -> bool:
         assert write.offset is not None, "a transaction commits only after all its records have an offset"

@@ -6,7 +6,7 @@ from random import Random
 
 from actions import ACTIONS
 
-STEPS = 15
+STEPS = 16
 # From this many seeds on, a run fails if an action never took effect.
 LONG_RUN_SEEDS = 30
 # The share of seeds that start on the previous release, and the steps that upgrade its three nodes.
@@ -33,7 +33,8 @@ def draw(seed: int, names: list[str], count: int = STEPS) -> list[Step]:
     drawn: list[str] = []
     groups = {ACTIONS[name].group for name in names}
     if "mirror" in groups and (seed % MIRROR_SEEDS == 0 or groups <= BESIDE_MIRRORS):
-        names = [name for name in names if ACTIONS[name].group in BESIDE_MIRRORS and name != "upgrade"]
+        names = [name for name in names if ACTIONS[name].group in BESIDE_MIRRORS]
+        names = [name for name in names if name not in ("upgrade", "layout")]
     else:
         names = [name for name in names if ACTIONS[name].group != "mirror"]
     if seed % PLAIN_SEEDS == 0:
@@ -46,6 +47,8 @@ def draw(seed: int, names: list[str], count: int = STEPS) -> list[Step]:
         if ready:
             drawn.append(chance.choices(ready, [action.weight for action in ready])[0].name)
 
+    if "layout" in names:
+        drawn.append("layout")
     if chance.random() < UPGRADE_SHARE and "upgrade" in names:
         for _ in range(UPGRADE_STEPS):
             for _ in range(chance.randrange(3)):

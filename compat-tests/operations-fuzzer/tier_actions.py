@@ -66,7 +66,7 @@ def erase(cluster: Deployment, chance: Random) -> str:
             books.erased.add(value)
             del books.records[topic][offset]
     try:
-        books.search(*(node.data for node in cluster.nodes))
+        books.search(*cluster.all_directories())
     except NotYet as found:
         raise Violation("erased-record", f"the erasure is complete, but {found}") from None
     return f"{key} of {topic}"
@@ -94,6 +94,7 @@ def side_copy(cluster: Deployment, chance: Random) -> str | None:
     with_copy = Cluster(cluster.work / "copy", 1, {**voter.settings, "min.insync.replicas": "1"})
     (node,) = with_copy.nodes
     node.number, node.settings["node.id"] = voter.number, str(voter.number)
+    node.settings["log.dirs"] = ",".join(map(str, cluster.directories(node)))
     node.work.mkdir()
     restore_node(cluster, node, saved.folders[voter.number])
     cluster.ottla_on(node, "recover", "--alone", "--yes")
@@ -117,7 +118,7 @@ def restore_cluster(cluster: Deployment, _: Random) -> str:
         cluster.kill()
         brokers = ",".join(str(node.number) for node in cluster.nodes)
         for node in cluster.nodes:
-            shutil.rmtree(node.data)
+            cluster.delete_data(node)
             cluster.ottla_on(node, "restore-cluster", "--yes", "--brokers", brokers)
         cluster.backup = cluster.drained = None
         cluster.delays.lose_untiered()

@@ -3,13 +3,14 @@
 import time
 from random import Random
 
-from checks import compare_leaders, compare_replica
+from checks import await_service, compare_leaders, compare_replica
 from deployment import EVENTS, STATE, TOPICS, Deployment
 from failures import eventually, require
 from harness import admin_requests
 from model import PARTITIONS
 
 RETENTION_MS = 2000
+DELETE_RETENTION_MS = 1000
 
 
 def recreate_topic(cluster: Deployment, chance: Random) -> str:
@@ -86,6 +87,24 @@ def compaction(cluster: Deployment, chance: Random) -> str:
         return f"{STATE}, and it stays on"
     configure(cluster, STATE, "min.cleanable.dirty.ratio", "1.0")
     return STATE
+
+
+def long_absence(cluster: Deployment, chance: Random) -> str:
+    """A node is down until the others have removed tombstones and markers that it has never seen."""
+    node = chance.choice(cluster.nodes)
+    for partition in cluster.model.topics[STATE]:
+        partition.may_lack_tombstones = True
+    configure(cluster, STATE, "delete.retention.ms", str(DELETE_RETENTION_MS))
+    configure(cluster, STATE, "min.cleanable.dirty.ratio", "0.01")
+    node.kill()
+    await_service(cluster)
+    # The workload does not tell which of its records are gone, so there is no event to wait for.
+    seconds = chance.randint(4, 8)
+    time.sleep(seconds)
+    configure(cluster, STATE, "delete.retention.ms", "86400000")
+    configure(cluster, STATE, "min.cleanable.dirty.ratio", "1.0")
+    node.start()
+    return f"node {node.number} for {seconds} s"
 
 
 def configure(cluster: Deployment, topic: str, name: str, value: str) -> None:

@@ -19,6 +19,7 @@ from dataclasses import asdict, dataclass, field
 from pathlib import Path
 from random import Random
 
+import layout
 import plan
 from actions import ACTIONS
 from checks import check_all
@@ -72,7 +73,8 @@ def perform(steps: list[Step], work: Path) -> Result:
     result = Result()
     began = time.monotonic()
     needs = {need for step in steps if (need := ACTIONS[step.action].need)}
-    cluster = Deployment(work, needs, os.environ.get("OTTLA_PREVIOUS_BIN"))
+    drawn = next((layout.draw(Random(step.seed)) for step in steps if step.action == "layout"), layout.Layout())
+    cluster = Deployment(work, needs, os.environ.get("OTTLA_PREVIOUS_BIN"), drawn)
     try:
         cluster.launch()
         check_all(cluster)

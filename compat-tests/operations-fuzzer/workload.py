@@ -76,6 +76,8 @@ class Client:
         self.stopping = threading.Event()
         self.thread = threading.Thread()
         self.starts = 0
+        # By partition, the keys that were written only once and are not deleted yet.
+        self.rare_keys: dict[str, list[bytes]] = {}
         # When the latest successful request of each kind began.
         self.succeeded: dict[str, float] = {}
         self.error: object = None
@@ -97,8 +99,8 @@ class Client:
         partition = model.topics[topic][index]
         is_tombstone = partition.is_compacted and self.chance.random() < 0.1
         value = None if is_tombstone else self.chance.randbytes(self.chance.randint(32, 600))
-        record = Record(next(self.workload.serials), b"k%d" % self.chance.randrange(KEYS), value,
-                        int(time.time() * 1000))
+        serial = next(self.workload.serials)
+        record = Record(serial, self._key(partition.name, serial, is_tombstone), value, int(time.time() * 1000))
         write = Write(record, transaction or Outcome())
         began = time.monotonic()
 
@@ -124,6 +126,16 @@ class Client:
         model = self.workload.model
         with model.lock:
             model.topics[position.topic][position.partition].commits_of(group).append(Commit(position.offset, outcome))
+
+    def _key(self, partition: str, serial: int, is_tombstone: bool) -> bytes:
+        """Most keys are soon written again. A rare one is written once, and stays deleted after its tombstone."""
+        rare = self.rare_keys.setdefault(partition, [])
+        if is_tombstone and rare and self.chance.random() < 0.7:
+            return rare.pop(0)
+        if not is_tombstone and self.chance.random() < 0.1:
+            rare.append(b"rare%d" % serial)
+            return rare[-1]
+        return b"k%d" % self.chance.randrange(KEYS)
 
     def _run(self) -> None:
         while not self.stopping.is_set():
