@@ -55,7 +55,7 @@ ACTIONS = {action.name: action for action in [
     Action("compaction", "topics", topic_actions.compaction, 3, during_upgrade=True),
     Action("long-absence", "topics", topic_actions.long_absence),
     Action("seal", "disks", disk_actions.seal, 3),
-    Action("full-disk", "disks", disk_actions.full_disk, 1, Need.VOLUMES),
+    Action("full-disk", "disks", disk_actions.full_disk, 2, Need.VOLUMES),
     Action("full-disks", "disks", disk_actions.full_disks, 1, Need.VOLUMES),
     Action("full-compaction", "sick-disk", disk_actions.full_compaction, 1, Need.VOLUMES),
     Action("hung-disk", "sick-disk", disk_actions.hung_disk, 2, Need.COMPILER),

@@ -6,7 +6,7 @@ Each action damages one node at most, and returns only after it is repaired, so 
 import shutil
 import signal
 import time
-from contextlib import suppress
+from contextlib import nullcontext, suppress
 from pathlib import Path
 from random import Random
 
@@ -19,7 +19,9 @@ from harness import admin_requests
 from harness.cluster import Node
 from harness.operated import produce
 from harness.sick_disk import Fault, flip_bit, flip_random_bit, last_group
+from model import PARTITIONS
 from topic_actions import configure
+from workload import PRODUCER_SETTINGS
 
 SCRUB_PASSES = "ottla_scrub_passes_total"
 DAMAGE_GAUGES = ("ottla_damaged_replica_count", "ottla_damaged_file_count")
@@ -93,9 +95,16 @@ def damaged_last_write(cluster: Deployment, chance: Random) -> str | None:
     node = chance.choice(cluster.nodes)
     if len(cluster.directories(node)) > 1:
         return None
-    for other in cluster.nodes:
-        other.signal(signal.SIGSTOP)
-    cluster.kill()
+    is_acknowledged = chance.random() < 0.8
+    with cluster.workload.stopped() if is_acknowledged else nullcontext():
+        if is_acknowledged:
+            # Under load, the last write is rarely acknowledged yet.
+            producer = Producer({**PRODUCER_SETTINGS, "bootstrap.servers": cluster.bootstrap})
+            cluster.workload.producer.send(producer, EVENTS, chance.randrange(PARTITIONS))
+            producer.flush(LIMIT_S)
+        for other in cluster.nodes:
+            other.signal(signal.SIGSTOP)
+        cluster.kill()
     path = _files(cluster, node, "values/*.values")[-1]
     if group := last_group(path.read_bytes()):
         flip_bit(path, chance.choice(group), chance.randrange(8))
@@ -114,7 +123,7 @@ def damaged_last_write(cluster: Deployment, chance: Random) -> str | None:
 def full_disk(cluster: Deployment, chance: Random) -> str:
     """Another program fills a volume into the reserve. The other nodes must serve until it frees the space."""
     node = _choose_leader(cluster, chance)
-    has_local_topic = chance.random() < 0.5
+    has_local_topic = chance.random() < 0.7
     if has_local_topic:
         admin_requests.create_topic(node.bootstrap, LOCAL, [node.number], {"min.insync.replicas": "1"}, 1)
         cluster.await_topic(LOCAL, 1)

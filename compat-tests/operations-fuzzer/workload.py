@@ -191,6 +191,8 @@ def transact(client: Client) -> None:
         position = TopicPartition(places[0][0], places[0][1], offsets[0])
         client.note_commit(TRANSACTION_GROUP, position, outcome)
         _send_offsets(producer, position, group)
+        # A fault or a backup should usually find a transaction open.
+        client.stopping.wait(ROUND_S)
         if client.chance.random() < 1 / 3:
             producer.abort_transaction(TIMEOUT_S)
         else:
@@ -198,7 +200,6 @@ def transact(client: Client) -> None:
             producer.commit_transaction(TIMEOUT_S)
             outcome.state = State.DURABLE
             client.succeeded["commit"] = began
-        client.stopping.wait(ROUND_S)
 
 
 def consume(client: Client) -> None:
