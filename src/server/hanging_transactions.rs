@@ -12,7 +12,7 @@ use ottla_api::{Services, in_process_client};
 use ottla_base::env::spawn_vital;
 use ottla_base::ids::TopicName;
 use ottla_broker::principal::Principal;
-use ottla_client::facts::TransactionStanding;
+use ottla_client::facts::{TransactionStanding, abort_write, judge_transactions};
 use ottla_client::{ClientError, KafkaClient};
 use ottla_metadata::{MirroredTopic, is_restored_producer};
 use ottla_monitoring::{Collector, report_hanging_transactions};
@@ -67,7 +67,7 @@ async fn check(
     topics: &BTreeSet<TopicName>,
 ) -> Result<Vec<String>, ClientError> {
     let names: Vec<&str> = topics.iter().map(|name| &**name).collect();
-    let found = client.judged_transactions(Some(&names)).await?;
+    let found = judge_transactions(client, &names).await?;
     let image = services.metadata.image();
     let is_late = services.env.now() >= services.partitions.replication().began + COORDINATOR_TIMEOUT;
     let mut hanging = Vec::new();
@@ -85,7 +85,7 @@ async fn check(
         if is_restored {
             for write in std::mem::take(&mut transaction.partitions) {
                 let partition = format!("{}-{}", write.topic, write.partition);
-                match client.write_abort_marker(&write).await {
+                match abort_write(client, &write).await {
                     Ok(()) => tracing::info!(partition, producer, "aborted a transaction that a restore left open"),
                     Err(_) => transaction.partitions.push(write),
                 }

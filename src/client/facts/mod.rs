@@ -29,5 +29,5 @@ pub use ottla_admin::loads::{PartitionLoad, TopicLoad};
 pub use problems::{ClusterGrade, ClusterProblem, NodeOverview, NodeStanding, ProblemSubject, disk_state};
 pub use refusals::ClusterRefusals;
 pub use tier::TierOverview;
-pub use transactions::{OpenTransactions, TransactionStanding, UnendedTransaction};
+pub use transactions::{OpenTransactions, TransactionStanding, UnendedTransaction, abort_write, judge_transactions};
 pub use verdict::{ClusterStatus, StatusSource};

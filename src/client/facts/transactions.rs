@@ -107,8 +107,7 @@ impl KafkaClient {
         Ok(writes)
     }
 
-    /// As [`KafkaClient::open_transactions`], without the groups and clients.
-    pub async fn judged_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
+    async fn judged_transactions(&self, topics: Option<&[&str]>) -> Result<OpenTransactions, ClientError> {
         let asked = UnstableWritesInquiry { topics: topics.map(|names| names.iter().map(|it| (*it).into()).collect()) };
         let Gathered { answers, mut silent } = self.ask_all(&asked).await?;
         let left_out = answers.iter().map(|(_, answer)| answer.left_out).sum();
@@ -164,8 +163,8 @@ impl KafkaClient {
         is_complete
     }
 
-    /// Aborts a write that is hanging. Sends the marker once: a repeated one could end a later transaction.
-    pub async fn write_abort_marker(&self, write: &UnstableWrite) -> Result<(), ClientError> {
+    /// Sends the marker once: a repeated one could end a later transaction of the producer.
+    async fn write_abort_marker(&self, write: &UnstableWrite) -> Result<(), ClientError> {
         let topic = WritableTxnMarkerTopic::default().with_name(text(&write.topic).into());
         let marker = WritableTxnMarker::default()
             .with_producer_id(write.producer_id.into())
@@ -181,6 +180,16 @@ impl KafkaClient {
         });
         written.await
     }
+}
+
+/// As [`KafkaClient::open_transactions`] for these topics, without the groups and clients.
+pub async fn judge_transactions(client: &KafkaClient, topics: &[&str]) -> Result<OpenTransactions, ClientError> {
+    client.judged_transactions(Some(topics)).await
+}
+
+/// Aborts a transaction in one partition, without asking its coordinator.
+pub async fn abort_write(client: &KafkaClient, write: &UnstableWrite) -> Result<(), ClientError> {
+    client.write_abort_marker(write).await
 }
 
 /// What the coordinators have said.
