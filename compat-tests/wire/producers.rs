@@ -1,7 +1,7 @@
 //! Idempotent producers: duplicates are told the same again, gaps are refused, epochs are fenced (KIP-98).
 
-use kafka_protocol::messages::DescribeProducersRequest;
 use kafka_protocol::messages::describe_producers_request::TopicRequest;
+use kafka_protocol::messages::{DeleteTopicsRequest, DescribeProducersRequest};
 
 use crate::asks::{self, Topic, code};
 use crate::batch::Batch;
@@ -91,6 +91,26 @@ fn a_gap_is_refused_and_the_right_sequence_taken_after_it() {
         assert_eq!(producer.send(sequence, 2), (code::OUT_OF_ORDER_SEQUENCE, -1), "{sequence}");
     }
     assert_eq!(producer.send(2, 2), (code::NONE, 2));
+}
+
+#[test]
+fn a_batch_cannot_overtake_the_first_one_of_a_new_partition() {
+    let broker = Broker::start();
+    let mut producer = Producer::new(&broker);
+    assert_eq!(producer.send(1, 1), (code::OUT_OF_ORDER_SEQUENCE, -1));
+    assert_eq!(producer.send(0, 1), (code::NONE, 0));
+    assert_eq!(producer.send(1, 1), (code::NONE, 1));
+}
+
+#[test]
+fn a_producer_continues_its_sequence_in_a_recreated_topic() {
+    let broker = Broker::start();
+    let mut producer = Producer::new(&broker);
+    assert_eq!(producer.send(0, 1), (code::NONE, 0));
+    let delete = DeleteTopicsRequest::default().with_topic_names(vec![producer.topic.wire()]).with_timeout_ms(30_000);
+    assert_eq!(producer.client.call(5, &delete).responses[0].error_code, code::NONE);
+    producer.topic = producer.client.topic("t", 2, &[]);
+    assert_eq!(producer.send(1, 1), (code::NONE, 0));
 }
 
 #[test]

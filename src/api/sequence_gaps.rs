@@ -18,12 +18,16 @@ use parking_lot::Mutex;
 use crate::sent_batch::SentBatch;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{PartitionIndex, ProducerId};
-use ottla_partitions::{AppendRefused, Partition, leader_knows_producer};
+use ottla_metadata::{ClusterImage, deleted_names};
+use ottla_partitions::{AppendRefused, Partition, is_untouched, leader_knows_producer};
+use ottla_records::BatchHeader;
 
 /// A gap is forgotten after this many Produce requests. Idempotent producers have at most five in flight.
 const REQUESTS_KEPT: u8 = 16;
 /// Further gaps are not tracked, and are treated as Kafka treats them.
 const GAPS_MAX: usize = 1000;
+/// More records than the four batches hold that a batch can overtake.
+const IN_FLIGHT_RECORDS_MAX: i32 = 1 << 22;
 
 #[derive(Default)]
 pub(crate) struct SequenceGaps(Mutex<BTreeMap<BatchStart, Gap>>);
@@ -116,4 +120,18 @@ fn is_temporary(code: ErrorCode) -> bool {
             | ErrorCode::NotEnoughReplicas
             | ErrorCode::KafkaStorageError
     )
+}
+
+/// Rejects a batch that has overtaken its producer's first batch on a new partition (KAFKA-15591).
+///
+/// A producer continues its sequence in a topic that was deleted and recreated. Kafka 4.4 accepts that, and librdkafka
+/// treats a rejection as fatal, so the check is skipped for a name that was used before.
+pub(crate) fn check_first_batch(image: &ClusterImage, partition: &Partition, batch: &[u8]) -> Result<(), ErrorCode> {
+    let is_continuation =
+        |header: BatchHeader| header.has_producer() && (1..IN_FLIGHT_RECORDS_MAX).contains(&header.base_sequence);
+    let is_recreated = || deleted_names(&image.topics).any(|(_, name)| name == &**partition.topic());
+    if BatchHeader::parse(batch).is_ok_and(is_continuation) && is_untouched(partition) && !is_recreated() {
+        return Err(ErrorCode::OutOfOrderSequenceNumber);
+    }
+    Ok(())
 }

@@ -87,7 +87,7 @@ pub use partition::erasing::RewriteTurn;
 pub use partition::fetching_back::next_offset_to_fetch_back;
 pub use partition::following::{FetchPosition, FollowerError};
 pub use partition::mirroring::{retention_forecast, unlevel_replicas};
-pub use partition::producer_state::{leader_knows_producer, new_producer_bytes};
+pub use partition::producer_state::{is_untouched, leader_knows_producer, new_producer_bytes};
 pub use partition::reading::{Divergence, Isolation, LogOffsets, OffsetReader, Read, ReadRequest};
 pub use partition::tiered::{TierFigures, missing_offsets};
 pub use partition::uploading::UploadRange;

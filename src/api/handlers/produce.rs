@@ -17,7 +17,8 @@
 //! * Not in Kafka: the client id of `ottla restore-topic` sends [`restored`] batches, and needs Alter on the topic.
 //!   A topic may demand that keys or values name a registered schema (INVALID_RECORD).
 //!   A delay topic demands a valid due time (INVALID_RECORD).
-//!   A batch that follows a temporarily rejected one gets the same error (see `sequence_gaps`).
+//!   A batch that follows a temporarily rejected one gets the same error, and the first batch of a new partition must
+//!   have sequence 0 (see `sequence_gaps`).
 
 use std::collections::BTreeMap;
 use std::sync::atomic::Ordering;
@@ -34,7 +35,7 @@ use crate::new_state::admit_producer;
 use crate::produce_response::{Appending, TopicAppends, defer_to_new_leader, respond, wait_for_acks};
 use crate::reply::Reply;
 use crate::sent_batch::SentBatch;
-use crate::sequence_gaps::Gap;
+use crate::sequence_gaps::{Gap, check_first_batch};
 use crate::transactional_batches::verify_produced;
 use crate::translate::text;
 use ottla_base::error::ErrorCode;
@@ -74,7 +75,7 @@ pub async fn handle(ctx: &Context, request: ProduceRequest) -> Reply<ProduceResp
             let mut outcome = match (acks, topic) {
                 (Ok(acks), Ok(topic)) => {
                     let verified = verified.remove(&(topic.id, index)).unwrap_or(Ok(Verified::Open));
-                    append(ctx, topic, (data, gap), acks, verified).await
+                    append(ctx, &image, topic, (data, gap), acks, verified).await
                 }
                 (Err(code), _) | (Ok(_), Err(code)) => Err(code.into()),
             };
@@ -143,6 +144,7 @@ fn topic_of<'a>(ctx: &Context, image: &'a ClusterImage, data: &TopicProduceData)
 
 async fn append(
     ctx: &Context,
+    image: &ClusterImage,
     topic: &Topic,
     (data, gap): (PartitionProduceData, Option<Gap>),
     acks: Acks,
@@ -174,5 +176,7 @@ async fn append(
         Box::pin(partition.check_format(&records)).await?;
         check_schemas(topic.name.to_string(), strategies, records.clone()).await?;
     }
-    partition.append_produced(records, acks, verified?).await
+    let verified = verified?;
+    check_first_batch(image, &partition, &records)?;
+    partition.append_produced(records, acks, verified).await
 }

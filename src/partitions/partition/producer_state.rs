@@ -36,6 +36,13 @@ pub fn leader_knows_producer(partition: &Partition, id: ProducerId) -> bool {
     core.leading().is_ok() && core.log.as_ref().is_some_and(|log| log.producers().by_id(id).is_some())
 }
 
+/// True if this broker is the partition's first leader and has appended nothing. In a later epoch, an empty log may be
+/// the result of a restore or an unclean election.
+pub fn is_untouched(partition: &Partition) -> bool {
+    let core = partition.core.lock();
+    core.log.as_ref().is_some_and(|log| log.log_end() == 0) && core.leading() == Ok(0)
+}
+
 impl Partition {
     /// Forgets producers that were idle too long.
     pub fn forget_producers(&self, idle_ms_max: i64) {
