@@ -94,7 +94,7 @@ pub(super) fn token_rules(
         return strimzi_token_rules(settings, &StrimziOptions::read(entry, around)?);
     }
     if !is_class(&settings.sasl_server_callback_handler_class, VALIDATOR) {
-        return unsigned_token_rules(settings, entry);
+        return unsigned_token_rules(settings, entry, around);
     }
     let validator = &settings.sasl_oauthbearer_jwt_validator_class.0;
     if validator.ends_with("ClientJwtValidator") {
@@ -154,12 +154,15 @@ fn groups_claim(settings: &BrokerSettings) -> Result<Option<GroupsClaim>, String
 }
 
 /// Tokens without a signature are for tests.
-fn unsigned_token_rules(settings: &BrokerSettings, entry: &LoginEntry) -> Result<TokenRules, String> {
+fn unsigned_token_rules(
+    settings: &BrokerSettings,
+    entry: &LoginEntry,
+    around: Surroundings<'_>,
+) -> Result<TokenRules, String> {
     const SKEW: &str = "unsecuredValidatorAllowableClockSkewMs";
     let is_named = is_class(&settings.sasl_server_callback_handler_class, "UnsecuredValidatorCallbackHandler");
     let of_provider = filled(&settings.sasl_oauthbearer_jwks_endpoint_url).map(|_| KEYS_URL.to_owned());
-    let of_provider =
-        of_provider.or_else(|| entry.texts().map(|(name, _)| name).find(|name| name.starts_with("oauth.")));
+    let of_provider = of_provider.or_else(|| strimzi::any_option(entry, around));
     // Strimzi's standard JAAS line has an `unsecured` option, so that is no consent here.
     if let Some(name) = of_provider.filter(|_| !is_named) {
         return Err(format!(

@@ -72,17 +72,28 @@ enum UsernameClaim {
     Path(GroupsClaim),
 }
 
+/// The options that the entry, a system property or a variable sets, without [`PREFIX`].
+fn given_options(entry: &LoginEntry, around: Surroundings<'_>) -> BTreeMap<String, String> {
+    let own = entry.texts().filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.to_owned(), value)));
+    let mut values: BTreeMap<_, _> = own.collect();
+    let variables = security_variables(around.java);
+    for name in HONOURED.split(' ').chain(UNSUPPORTED.split(' ')).chain(FIXED.map(|(name, _)| name)) {
+        let full = format!("{PREFIX}{name}");
+        let variable = variables.get(&full.to_uppercase().replace('.', "_")).or(variables.get(&full));
+        let value = around.java.value(&full).or(variable.map(String::as_str));
+        values.extend(value.map(|value| (name.to_owned(), value.to_owned())));
+    }
+    values
+}
+
+/// The name of an option that is set for this entry, in any way.
+pub(super) fn any_option(entry: &LoginEntry, around: Surroundings<'_>) -> Option<String> {
+    given_options(entry, around).into_keys().next().map(|name| format!("{PREFIX}{name}"))
+}
+
 impl<'a> StrimziOptions<'a> {
     pub fn read(entry: &LoginEntry, around: Surroundings<'a>) -> Result<StrimziOptions<'a>, String> {
-        let own = entry.texts().filter_map(|(name, value)| Some((name.strip_prefix(PREFIX)?.to_owned(), value)));
-        let mut values: BTreeMap<_, _> = own.collect();
-        let variables = security_variables(around.java);
-        for name in HONOURED.split(' ').chain(UNSUPPORTED.split(' ')).chain(FIXED.map(|(name, _)| name)) {
-            let full = format!("{PREFIX}{name}");
-            let variable = variables.get(&full.to_uppercase().replace('.', "_")).or(variables.get(&full));
-            let value = around.java.value(&full).or(variable.map(String::as_str));
-            values.extend(value.map(|value| (name.to_owned(), value.to_owned())));
-        }
+        let values = given_options(entry, around);
         for (name, value) in &values {
             match FIXED.iter().find(|(fixed, _)| fixed == name) {
                 Some((_, default)) if !value.eq_ignore_ascii_case(default) => {

@@ -150,6 +150,14 @@ fn unsigned_tokens_are_believed_only_if_that_is_asked_for() {
     assert!(login(node, &[keys]).unwrap_err().contains("jwks.endpoint.url is set, but no token validator is"));
     let strimzi = format!("{node} oauth.jwks.endpoint.uri=\"{}\"", keys.1);
     assert!(login(&strimzi, &[]).unwrap_err().contains("oauth.jwks.endpoint.uri is set, but no token validator is"));
+    let jaas = format!("{module} {node};");
+    let bearer = [
+        ("sasl.enabled.mechanisms", "OAUTHBEARER"),
+        ("sasl.mechanism.inter.broker.protocol", "OAUTHBEARER"),
+        ("listener.name.sasl_plaintext.oauthbearer.sasl.jaas.config", jaas.as_str()),
+    ];
+    let by_property = load(&[&SASL[..2], &bearer].concat(), "-Doauth.jwks.endpoint.uri=file:/keys").unwrap();
+    assert!(SecuritySettings::of(&by_property, &sample).unwrap_err().contains("but no token validator is"));
     let unsigned =
         "org.apache.kafka.common.security.oauthbearer.internals.unsecured.OAuthBearerUnsecuredValidatorCallbackHandler";
     assert!(login(node, &[keys, (handler, unsigned)]).unwrap().token_keys().is_empty());
