@@ -18,6 +18,7 @@ use ottla_offline::{FormatRequest, Quorum, features};
 ///
 /// Exit codes: 0 success, 1 failure.
 #[derive(Args)]
+#[command(infer_long_args = true, args_override_self = true)]
 pub(super) struct Storage {
     #[command(subcommand)]
     command: StorageCommand,

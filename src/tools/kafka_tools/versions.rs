@@ -3,10 +3,9 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use kafka_protocol::messages::ApiKey;
-
 use super::entry::{Entry, client_of, message_of};
 use ottla_client::{Address, Connector, Destination};
+use ottla_wire::schema::api_name;
 
 /// A broker that cannot be asked has a line that says why.
 const TIMEOUT: Duration = Duration::from_secs(5);
@@ -32,9 +31,9 @@ async fn versions_of(connector: &Connector, address: Address) -> Result<Vec<Stri
     let served = client.versions(Destination::Any).await.map_err(message_of)?;
     let line = |key: i16, from: i16, to: i16| {
         let range = if from == to { from.to_string() } else { format!("{from} to {to}") };
-        match ApiKey::try_from(key) {
-            Ok(known) => format!("{known:?}({key}): {range} [usable: {to}]"),
-            Err(()) => format!("UNKNOWN({key}): {range}"),
+        match api_name(key) {
+            Some(name) => format!("{name}({key}): {range} [usable: {to}]"),
+            None => format!("UNKNOWN({key}): {range}"),
         }
     };
     Ok(served.iter().map(|(key, versions)| line(*key, *versions.start(), *versions.end())).collect())
