@@ -243,12 +243,11 @@ class Site:
         draft.write_text("".join(f"{line}\n" for line in lines))
         return draft.replace(file)
 
-    def ottla(self, *words: str, user: str = "admin", given: bytes = b"", code: int = 0,
-              limit_s: float = LIMIT_S) -> str:
+    def ottla(self, *words: str, user: str = "admin", given: bytes = b"", code: int = 0) -> str:
         """Runs a command with `given` as its input. Returns its output, or its errors if `code` is not 0."""
         login = ["--bootstrap-server", self.bootstrap, "--command-config", str(self.client_properties(user))]
         command = [os.environ["OTTLA_BIN"], *words, *login]
-        ended = subprocess.run(command, input=given, capture_output=True, timeout=limit_s, check=False)
+        ended = subprocess.run(command, input=given, capture_output=True, timeout=LIMIT_S, check=False)
         said = ended.stderr or ended.stdout
         assert ended.returncode == code, f"ottla {' '.join(words)}: exit code {ended.returncode}: {said!r}"
         return (ended.stderr if code else ended.stdout).decode()

@@ -15,8 +15,6 @@ from harness.web import Site
 
 PAGES = ("/", "/topics", "/topics/by-time", "/groups", "/schemas")
 ROOT_KEY_ROUNDS = 5
-# Jobs yield the disk to producers, so on a busy machine they take minutes.
-JOB_LIMIT_S = 900
 
 
 def ottla(*words: str) -> str:
@@ -32,7 +30,7 @@ class Chores(Worker):
     `retirement_s` is how long the latest re-encryption of the largest topic took.
     """
 
-    step_limit_s = 4 * JOB_LIMIT_S  # a round runs up to four jobs
+    step_limit_s = 4 * LIMIT_S  # a round runs up to four jobs
 
     def __init__(self, site: Site, source: Site, pause_s: float) -> None:
         super().__init__()
@@ -101,19 +99,16 @@ class Chores(Worker):
         if self.rounds % ROOT_KEY_ROUNDS == 0:
             keys = site.work / "root.key"
             keys.write_text(ottla("encryption", "new-root-key") + keys.read_text())
-            self._run_job("encryption", "rotate-root")
-        self._run_job("encryption", "rotate", "by-time")
+            self.site.ottla("encryption", "rotate-root")
+        self.site.ottla("encryption", "rotate", "by-time")
         topic, began = ("by-time", "tiered", "compacted")[self.rounds % 3], time.monotonic()
-        self._run_job("encryption", "retire", topic, "--yes")
+        self.site.ottla("encryption", "retire", topic, "--yes")
         if topic == "by-time":
             self.retirement_s = time.monotonic() - began
         site.ottla("produce", "people", "--key-separator", ":", given=b"stays:1\nleaves:2\n")
-        self._run_job("erase", "people", "--key", "leaves", "--receipt", receipt, "--yes")
+        self.site.ottla("erase", "people", "--key", "leaves", "--receipt", receipt, "--yes")
         os.unlink(receipt)
         assert set(site.ottla("consume", "people", "--until", "end").split()) == {"1"}
-
-    def _run_job(self, *words: str) -> None:
-        self.site.ottla(*words, limit_s=JOB_LIMIT_S)
 
     def _back_up(self) -> None:
         backup = self.site.work / "backup"

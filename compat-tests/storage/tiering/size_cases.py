@@ -42,10 +42,7 @@ def test_twenty_gigabytes(work: Path, report: Report) -> None:
         bed.write("t", 2, keys=["alice", "bob"])
         with busy(bed, report, "20-GB-write"):
             count = sum(load.fill(bed.bootstrap, "t", 1, 10**9, RECORD_BYTES) for _ in range(GIGABYTES))
-            # Uploads yield to a producer that saturates the disk, so most of the work may remain.
-            for tenths in range(1, 10):
-                until(f"{tenths} tenths have left the disk", lambda: bed.offset("t", EARLIEST_LOCAL),
-                      lambda start: start > count * tenths / 10)
+            until("most has left the disk", lambda: bed.offset("t", EARLIEST_LOCAL) > count * 0.9)
         with busy(bed, report, "20-GB-read"):
             command = [sys.executable, "-c", CONSUMER, bed.bootstrap, "t", str(count * RECORD_BYTES)]
             subprocess.run(command, check=True, timeout=10 * LIMIT_S)
