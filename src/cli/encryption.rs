@@ -77,7 +77,7 @@ enum EncryptionVerb {
         #[arg(long, short)]
         topic: Option<String>,
 
-        /// Destroy the encryption keys of the 10,000 most recently deleted topics. Use instead of --topic
+        /// Destroy the encryption keys of all deleted topics. Use instead of --topic
         #[arg(long)]
         deleted: bool,
     },

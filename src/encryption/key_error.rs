@@ -2,6 +2,9 @@
 
 use std::fmt;
 
+/// The end of the message of [`KeyError::Retired`], for callers that have only the text.
+pub const RETIRED: &str = "which was retired (permanently destroyed)";
+
 /// Why a key is not available, or does not decrypt. No variant holds a key.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub enum KeyError {
@@ -21,7 +24,7 @@ impl fmt::Display for KeyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             KeyError::Retired(id) => {
-                write!(f, "the data is encrypted with key {id:016x}, which was retired (permanently destroyed)")
+                write!(f, "the data is encrypted with key {id:016x}, {RETIRED}")
             }
             KeyError::Unknown(id) => {
                 write!(f, "the data is encrypted with key {id:016x}, which is not in the key ring")

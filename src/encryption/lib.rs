@@ -25,7 +25,7 @@ mod root_source;
 
 pub use data_key::{DataKey, ENCRYPTION_OVERHEAD_BYTES, key_id_of};
 pub use encrypted_store::EncryptedStore;
-pub use key_error::KeyError;
+pub use key_error::{KeyError, RETIRED};
 pub use key_ring::KeyRing;
 pub use key_settings::KeySettings;
 pub use ring_file::{KEY_RING_FILE, MemoryRing, RING_NOTE_FILE, RingNote, RingPlace};

@@ -14,7 +14,7 @@ use ottla_base::ids::{KafkaUuid, TopicId};
 use ottla_config::Config;
 use ottla_encryption::KeyError;
 use ottla_metadata::maintenance_broker;
-use ottla_metadata::{ClusterImage, Job, JobKind, JobState, JobWork, Metadata, awaited_by, earlier_ids};
+use ottla_metadata::{ClusterImage, DELETED_MAX, Job, JobKind, JobState, JobWork, Metadata, awaited_by, earlier_ids};
 use ottla_partitions::{DiskCare, Partitions};
 
 pub(crate) struct Duties {
@@ -168,8 +168,20 @@ impl Duties {
                 earlier.into_iter().map(|topic| (topic, u32::MAX)).chain([(job.topic, job.id)]).collect()
             }
             JobKind::RetireDeleted => {
-                let deleted = ring.topics().into_iter().filter(|&KafkaUuid(id)| job.hashes.binary_search(&id).is_ok());
-                deleted.map(|topic| (topic, u32::MAX)).collect()
+                // The image is read second, so that it has every topic that has just got a key.
+                let with_keys = ring.topics();
+                let image = self.metadata.image();
+                let is_listed = |KafkaUuid(id)| job.hashes.binary_search(&id).is_ok();
+                // If the oldest deletion that the image remembers precedes the job, so does every forgotten one.
+                let covers_forgotten =
+                    job.hashes.len() >= DELETED_MAX && image.topics.deletions().next().is_some_and(is_listed);
+                let is_forgotten = |topic| {
+                    image.topics.by_id(topic).is_none()
+                        && !image.topics.was_deleted(topic)
+                        && !self.partitions.log_dirs().has_unclaimed(topic)
+                };
+                let is_deleted = |topic: &TopicId| is_listed(*topic) || (covers_forgotten && is_forgotten(*topic));
+                with_keys.into_iter().filter(is_deleted).map(|topic| (topic, u32::MAX)).collect()
             }
         };
         self.env.blocking(move || ring.retire_all(&retired)).await

@@ -12,7 +12,7 @@ use ottla_base::ids::{LeaderEpoch, PartitionIndex, TopicId, TopicName};
 
 /// Deleted topics whose ids are remembered, the newest ones. A broker that was down while more were
 /// deleted keeps the logs of the older ones and reports them.
-const DELETED_MAX: usize = 10_000;
+pub const DELETED_MAX: usize = 10_000;
 
 /// A topic.
 #[derive(Clone, PartialEq, Eq, Debug)]

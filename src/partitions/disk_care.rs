@@ -102,6 +102,15 @@ impl<'a> DiskCare<'a> {
         Box::pin(log_ends::complete_logs(self.0, metadata, connector, config)).await;
     }
 
+    /// Has every batch read and decrypted in the background, and repaired if that fails.
+    pub fn inspect_all_logs(self) {
+        let partitions = self.0.all();
+        let mut replicas = self.health().replicas.lock();
+        partitions.iter().for_each(|it| replicas.entry(it.id()).or_default().suspects.push(0..Offset::MAX));
+        drop(replicas);
+        self.health().work_added.send_replace(());
+    }
+
     /// True if every online directory is full.
     pub fn is_full(self) -> bool {
         let full_directories = &self.health().full_directories;

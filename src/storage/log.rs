@@ -27,7 +27,7 @@ pub use following::{
 pub use home::LogHome;
 pub use moving::{Copied, CopyRead, CopyStep, Extent, next_step};
 pub use reading::{
-    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, VerifiedRead, lacks_key, read_verified,
+    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, VerifiedRead, has_retired_key, read_verified,
 };
 pub(super) use reading::{sound_batch, visit_aborted};
 

@@ -7,11 +7,14 @@
 use std::collections::BTreeSet;
 
 use crate::controller::round::{ControllerRequest, Round};
+use crate::gate::capabilities::{Capability, flag};
+use crate::gate::features::ENCRYPT;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{BrokerId, LeaderEpoch, PartitionIndex, TopicId};
 use ottla_base::sabotage;
 use ottla_image::ClusterImage;
 use ottla_image::partitions::PartitionRegistration;
+use ottla_image::settings::ResourceKind;
 
 /// The ISR that a leader proposes.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -108,5 +111,15 @@ fn check(
         let known = image.brokers.by_id(*id).is_some_and(|broker| *epoch == -1 || *epoch == broker.epoch);
         sabotage::on(sabotage::BrokerEpochUnchecked) || known && image.brokers.is_active(*id)
     };
-    refuse_if(!request.isr.iter().all(is_eligible), ErrorCode::IneligibleReplica)
+    refuse_if(!request.isr.iter().all(is_eligible), ErrorCode::IneligibleReplica)?;
+    // Without a root key, a broker can catch up with an empty log, but cannot store the next record.
+    let mut joining = request.isr.iter().filter(|(id, _)| !partition.isr.contains(id));
+    let lacks_key =
+        is_encrypted(image, request.topic) && joining.any(|(id, _)| Capability::RootKey.is_missing(image, *id));
+    refuse_if(lacks_key, ErrorCode::IneligibleReplica)
+}
+
+fn is_encrypted(image: &ClusterImage, topic: TopicId) -> bool {
+    let settings = image.topics.by_id(topic).map(|topic| image.settings.of(ResourceKind::Topic, &topic.name));
+    settings.is_some_and(|settings| flag(&settings, ENCRYPT) == Some(true))
 }

@@ -22,7 +22,7 @@ use ottla_records::{BatchHeader, Erasures};
 use ottla_storage::aborted::AbortedTransaction;
 use ottla_storage::engine::SummarizedRange;
 use ottla_storage::log::{
-    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, lacks_key, note_tail_read, read_verified,
+    Batches, ColdRead, FoundRecord, ReadFailure, TimestampLookup, has_retired_key, note_tail_read, read_verified,
 };
 
 /// Which records a reader may see (KIP-98 and Fetch's replica id).
@@ -271,7 +271,7 @@ impl Partition {
             self.meters.corrupt_reads.fetch_add(1, Ordering::Relaxed);
         }
         tracing::error!(partition = %self.name(), %failure, "cannot read partition log from disk");
-        let may_be_repaired = !lacks_key(failure) && self.replication.health.suspect(self.id, offsets);
+        let may_be_repaired = !has_retired_key(failure) && self.replication.health.suspect(self.id, offsets);
         if may_be_repaired && self.core.lock().has_other_replicas() {
             ErrorCode::NotLeaderOrFollower
         } else {

@@ -196,10 +196,9 @@ impl ColdRead {
     }
 }
 
-/// True if a read failed because an intact batch has no usable key. No other replica could repair that.
-pub fn lacks_key(failure: &ReadFailure) -> bool {
-    let is_changed = |why: &str| why.ends_with(&ottla_encryption::KeyError::Changed.to_string());
-    matches!(failure, ReadFailure::Corrupt(why) if why.contains(UNOPENED) && !is_changed(why))
+/// True if a read failed because the key of an intact batch was destroyed. No other replica may repair that.
+pub fn has_retired_key(failure: &ReadFailure) -> bool {
+    matches!(failure, ReadFailure::Corrupt(why) if why.contains(UNOPENED) && why.ends_with(ottla_encryption::RETIRED))
 }
 
 /// The plain batch of a stored one that has this header.

@@ -131,14 +131,15 @@ impl LogSnapshot {
         Ok(if reached == end { Offset::MAX } else { reached })
     }
 
-    /// Whether a batch is sound, and its size. One whose key is missing is sound: no replica could do better.
+    /// Whether a batch is sound, and its size. Each node has its own keys, so one whose key is lost is damaged. One
+    /// whose key was destroyed on purpose is not.
     fn judge(&self, stored: StoredBatch) -> (bool, Option<u64>) {
         match stored {
             StoredBatch::Damaged(bytes) => (false, bytes.filter(|bytes| *bytes >= HEADER_BYTES as u64)),
             StoredBatch::Sound(batch) => {
                 let (bytes, fits) =
                     (batch.len() as u64, BatchHeader::parse(&batch).is_ok_and(|it| self.has_epoch_of(&it)));
-                (fits && !matches!(self.cipher.open(batch), Err(KeyError::Changed)), Some(bytes))
+                (fits && matches!(self.cipher.open(batch), Ok(_) | Err(KeyError::Retired(_))), Some(bytes))
             }
         }
     }
