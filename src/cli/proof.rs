@@ -23,6 +23,9 @@ const NOTHING_FOUND: &str = "no data was found for the topic, so nothing was che
 const OLD_VERSIONS: &str = "the bucket keeps old versions of objects, which this command cannot check. Those versions \
     may still contain the erased records and their encryption keys. Delete the old versions, then rerun with \
     --ignore-object-versions";
+const UNKNOWN_VERSIONS: &str = "Old versions of objects may still contain the erased records. On S3, grant \
+    s3:GetBucketVersioning. Otherwise, check that the bucket keeps no old versions, then rerun with \
+    --ignore-object-versions";
 
 /// What `verify` was asked to prove.
 pub(super) struct ProofRequest<'a> {
@@ -37,8 +40,8 @@ pub(super) struct ProofRequest<'a> {
 struct SearchedPlaces {
     disks: Option<Proof>,
     tier: Option<Proof>,
-    /// The bucket keeps old versions of objects.
-    has_versions: bool,
+    /// Why old versions of objects may exist in the bucket.
+    old_versions: Option<String>,
 }
 
 impl ProofRequest<'_> {
@@ -55,8 +58,11 @@ impl ProofRequest<'_> {
                 || ottla_offline::prove_directories(&claim, self.directories, &self.rings.with(&config), &done);
             let disks = (!self.directories.is_empty()).then(search).transpose()?;
             let tier = ottla_offline::prove_tier(env, &claim, &config, [&done, &total]).await?;
-            let has_versions = ottla_offline::tier_keeps_versions(env, &claim, &config).await?;
-            Ok::<_, String>(SearchedPlaces { disks, tier, has_versions })
+            let old_versions = match ottla_offline::tier_keeps_versions(env, &claim, &config).await {
+                Ok(keeps_versions) => keeps_versions.then(|| OLD_VERSIONS.to_owned()),
+                Err(why) => Some(format!("{}. {UNKNOWN_VERSIONS}", printable(&why))),
+            };
+            Ok::<_, String>(SearchedPlaces { disks, tier, old_versions })
         };
         let in_runtime = async |env: Env| {
             outcome = Some(Box::pin(prove(&env)).await);
@@ -90,7 +96,7 @@ impl ProofRequest<'_> {
         let findings: Vec<_> = proofs().flat_map(|proof| &proof.findings).collect();
         let mut unchecked = Vec::new();
         unchecked.extend((findings.is_empty() && proofs().all(is_empty)).then_some(NOTHING_FOUND));
-        unchecked.extend((searched.has_versions && !self.ignore_object_versions).then_some(OLD_VERSIONS));
+        unchecked.extend(searched.old_versions.as_deref().filter(|_| !self.ignore_object_versions));
         let is_proved = findings.is_empty() && unchecked.is_empty();
         let code = ExitCode::from(if findings.is_empty() { 2 * u8::from(!is_proved) } else { 1 });
         if self.json {
@@ -115,7 +121,7 @@ impl ProofRequest<'_> {
             "Tier: {}",
             of_tier.as_deref().unwrap_or("not checked, because ottla.tier.url is not set")
         ));
-        if searched.has_versions && self.ignore_object_versions {
+        if searched.old_versions.is_some() && self.ignore_object_versions {
             print_line("Old versions of objects: not checked in the bucket (--ignore-object-versions is set)");
         }
         findings.iter().for_each(|finding| print_line(printable(finding)));

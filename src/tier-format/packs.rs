@@ -30,6 +30,11 @@ impl Packs {
         Packs { env: env.clone(), keys: Arc::new(TierKeys::new(env, bucket.clone(), root)), bucket }
     }
 
+    /// The same objects for a long scan; see [`Bucket::patient`].
+    pub fn patient(&self) -> Packs {
+        Packs { bucket: self.bucket.patient(), ..self.clone() }
+    }
+
     pub fn bucket(&self) -> &Bucket {
         &self.bucket
     }

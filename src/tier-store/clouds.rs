@@ -23,6 +23,7 @@ use parking_lot::Mutex;
 use crate::connections::{StoreConnections, http_error};
 use crate::credentials::{FromKeys, GoogleInstance, KeysInFile, SharedCredentials};
 use crate::settings::{Cloud, CloudPlace, CredentialSource, WrittenKeys};
+use crate::versions::{BucketSigner, VersionProbe};
 use ottla_base::env::Env;
 use ottla_config::{Config, LaterSettings, later_settings};
 use ottla_security::web_access::WebAccess;
@@ -42,8 +43,11 @@ struct Md5Uploads {
     signer: Option<(SharedCredentials<AzureCredential>, String)>,
 }
 
+/// A store, and the way to ask it about old versions if there is one.
+type CloudStore = (Arc<dyn ObjectStore>, Option<VersionProbe>);
+
 /// The store at `place`. Sends nothing.
-pub(crate) fn store(env: &Env, config: &Config, place: &CloudPlace) -> Result<Arc<dyn ObjectStore>, String> {
+pub(crate) fn store(env: &Env, config: &Config, place: &CloudPlace) -> Result<CloudStore, String> {
     let settings = config.broker();
     let mut options = BTreeMap::new();
     if !settings.ottla_tier_ca_file.is_empty() {
@@ -55,7 +59,7 @@ pub(crate) fn store(env: &Env, config: &Config, place: &CloudPlace) -> Result<Ar
     let parts = StoreParts { env, place, connections: StoreConnections::new(env, access) };
     match place.cloud {
         Cloud::S3 => parts.s3(&settings.ottla_tier_region, later_settings(config)),
-        Cloud::Google => parts.google(),
+        Cloud::Google => Ok((parts.google()?, None)),
         Cloud::Azure => {
             parts.azure(&settings.ottla_tier_azure_account, &later_settings(config).ottla_tier_azure_client_id)
         }
@@ -77,7 +81,7 @@ pub(crate) fn aws_credentials(
 }
 
 impl StoreParts<'_> {
-    fn s3(&self, region: &str, settings: &LaterSettings) -> Result<Arc<dyn ObjectStore>, String> {
+    fn s3(&self, region: &str, settings: &LaterSettings) -> Result<CloudStore, String> {
         let builder = AmazonS3Builder::new().with_bucket_name(&self.place.bucket).with_region(region);
         let uploads = Md5Uploads { connections: self.connections.clone(), signer: None };
         let builder = with_encryption(builder.with_retry(no_retries()).with_http_connector(uploads), settings)?;
@@ -87,7 +91,15 @@ impl StoreParts<'_> {
             None => builder.with_virtual_hosted_style_request(!self.place.bucket.contains('.')),
         };
         // Not every compatible store has DeleteObjects.
-        Ok(Arc::new(self.with_aws_source(builder)?.with_disable_bulk_delete(true).build().map_err(refused)?))
+        let store = self.with_aws_source(builder)?.with_disable_bulk_delete(true).build().map_err(refused)?;
+        let bucket = &self.place.bucket;
+        let url = match &self.place.endpoint {
+            Some(endpoint) => format!("{}/{bucket}", endpoint.trim_end_matches('/')),
+            None if bucket.contains('.') => format!("https://s3.{region}.amazonaws.com/{bucket}"),
+            None => format!("https://{bucket}.s3.{region}.amazonaws.com"),
+        };
+        let signer = BucketSigner::S3 { credentials: Arc::clone(store.credentials()), region: region.to_owned() };
+        Ok((Arc::new(store), Some(VersionProbe { connections: self.connections.clone(), url, signer })))
     }
 
     fn with_aws_source(&self, builder: AmazonS3Builder) -> Result<AmazonS3Builder, String> {
@@ -130,7 +142,7 @@ impl StoreParts<'_> {
         Ok(Arc::new(builder.with_credentials(credentials).with_http_connector(uploads).build().map_err(refused)?))
     }
 
-    fn azure(&self, account: &str, identity: &str) -> Result<Arc<dyn ObjectStore>, String> {
+    fn azure(&self, account: &str, identity: &str) -> Result<CloudStore, String> {
         let builder = MicrosoftAzureBuilder::new().with_account(account).with_container_name(&self.place.bucket);
         let builder = builder.with_retry(no_retries()).with_http_connector(self.connections.clone());
         let of = |login: MicrosoftAzureBuilder| login.build().map(|store| Arc::clone(store.credentials()));
@@ -152,7 +164,15 @@ impl StoreParts<'_> {
         let builder = self.place.endpoint.iter().cloned().fold(builder, MicrosoftAzureBuilder::with_endpoint);
         let signer = Some((Arc::clone(&credentials), account.to_owned()));
         let uploads = Md5Uploads { connections: self.connections.clone(), signer };
-        Ok(Arc::new(builder.with_credentials(credentials).with_http_connector(uploads).build().map_err(refused)?))
+        let store = builder.with_credentials(Arc::clone(&credentials)).with_http_connector(uploads).build();
+        let endpoint =
+            self.place.endpoint.clone().unwrap_or_else(|| format!("https://{account}.blob.core.windows.net"));
+        let probe = VersionProbe {
+            connections: self.connections.clone(),
+            url: format!("{}/{}", endpoint.trim_end_matches('/'), self.place.bucket),
+            signer: BucketSigner::Azure { credentials, account: account.to_owned() },
+        };
+        Ok((Arc::new(store.map_err(refused)?), Some(probe)))
     }
 
     /// The credentials of a source that gives keys.

@@ -4,6 +4,7 @@
 //! * `clouds` and `objects`: the cloud stores, through the `object_store` crate.
 //! * `folder`: objects as files in a directory.
 //! * `settings` and `credentials`: the bucket's location and its credential sources.
+//! * `versions`: whether the bucket keeps old versions of objects.
 //! * `iam_login`: authentication to Amazon MSK with the same credential sources.
 //!
 //! Invariants:
@@ -24,6 +25,7 @@ mod settings;
 mod shelf;
 #[cfg(test)]
 mod tests;
+mod versions;
 
 use std::fmt;
 use std::future::Future;
@@ -39,7 +41,7 @@ use folder::FolderShelf;
 use objects::ObjectShelf;
 use ottla_base::env::Env;
 use ottla_config::Config;
-use settings::{BucketPlace, Cloud};
+use settings::BucketPlace;
 use shelf::{Shelf, TIMEOUT, failed, is_path, time_for, within};
 
 pub use iam_login::with_iam_login;
@@ -51,6 +53,8 @@ const FOLDERS_TIMEOUT: Duration = Duration::from_secs(300);
 /// The attempts of one request. The pause between them triples, and is up to twice as long by chance.
 const ATTEMPTS_MAX: u32 = 4;
 const FIRST_PAUSE_MS: u64 = 40;
+/// The attempts of one request in a long scan, whose pauses add up to at least 43 seconds.
+const PATIENT_ATTEMPTS_MAX: u32 = 8;
 /// The longest listing that is held in memory: 600 TB in packs of 64 MiB.
 const LISTED_MAX: usize = 10_000_000;
 
@@ -61,6 +65,7 @@ pub struct Bucket {
     /// Empty, or ends with `/`.
     prefix: Arc<str>,
     is_read_only: bool,
+    is_patient: bool,
 }
 
 /// The requests since the bucket was opened. All pages of a listing count as one.
@@ -96,9 +101,8 @@ impl Bucket {
                 Bucket::of(env, Box::new(FolderShelf::new(env, root)), &place)
             }
             BucketPlace::Cloud(cloud) => {
-                // Google gives every object a generation, whether or not the bucket keeps old ones.
-                let (store, shows_versions) = (clouds::store(env, config, &cloud)?, cloud.cloud != Cloud::Google);
-                let shelf = ObjectShelf { env: env.clone(), store, shows_versions };
+                let (store, versions) = clouds::store(env, config, &cloud)?;
+                let shelf = ObjectShelf { env: env.clone(), store, versions };
                 Bucket::of(env, Box::new(shelf), &cloud.to_string()).below(&cloud.prefix)
             }
         }))
@@ -106,7 +110,7 @@ impl Bucket {
 
     /// A bucket on any store, for tests and the simulation. Messages call it `place`.
     pub fn on(env: &Env, store: Arc<dyn ObjectStore>, place: &str) -> Bucket {
-        Bucket::of(env, Box::new(ObjectShelf { env: env.clone(), store, shows_versions: false }), place)
+        Bucket::of(env, Box::new(ObjectShelf { env: env.clone(), store, versions: None }), place)
     }
 
     /// A folder of this bucket.
@@ -119,6 +123,12 @@ impl Bucket {
     /// The same bucket, in which every write and deletion fails without a request.
     pub fn read_only(&self) -> Bucket {
         Bucket { is_read_only: true, ..self.clone() }
+    }
+
+    /// The same bucket for a long scan, which one failed request would discard. Requests are repeated for longer, and
+    /// reads also after a timeout.
+    pub fn patient(&self) -> Bucket {
+        Bucket { is_patient: true, ..self.clone() }
     }
 
     /// Writes an object in one request, with a checksum. Readers see all of it or nothing.
@@ -192,11 +202,11 @@ impl Bucket {
         Ok(folders)
     }
 
-    /// True if the store shows that it keeps older versions of this object, and so of deleted ones.
-    pub async fn has_versions(&self, name: &str) -> Result<bool, BucketError> {
-        let path = self.path(name)?;
-        let request = self.retried(&self.shared.get, || self.shared.shelf.has_versions(&path));
-        self.explained("read", &path, within(&self.shared.env, TIMEOUT, request).await)
+    /// True if there may be old versions of the objects in this folder. Fails if the store does not say.
+    pub async fn keeps_versions(&self) -> Result<bool, BucketError> {
+        let request = self.retried(&self.shared.list, || self.shared.shelf.keeps_versions(&self.prefix));
+        let outcome = within(&self.shared.env, FOLDERS_TIMEOUT, request).await;
+        self.explained("check the versioning of", &self.own_path()?, outcome)
     }
 
     /// The requests of this bucket and of all that were made from it.
@@ -210,7 +220,7 @@ impl Bucket {
         let (env, place) = (env.clone(), place.trim_end_matches('/').to_owned());
         let [put, get, delete, list, failed] = Default::default();
         let shared = Arc::new(SharedBucket { env, shelf, place, put, get, delete, list, failed });
-        Bucket { shared, prefix: "".into(), is_read_only: false }
+        Bucket { shared, prefix: "".into(), is_read_only: false, is_patient: false }
     }
 
     async fn write(&self, name: &str, parts: Vec<Bytes>, must_be_new: bool) -> Result<(), BucketError> {
@@ -246,10 +256,10 @@ impl Bucket {
     async fn pause_for_retry(&self, outcome: &Result<(), BucketError>, failures: u32, repeats_timeouts: bool) -> bool {
         let is_transient = match outcome {
             Err(BucketError::Transient(_)) => true,
-            Err(BucketError::TimedOut(_)) => repeats_timeouts,
+            Err(BucketError::TimedOut(_)) => repeats_timeouts || self.is_patient,
             _ => false,
         };
-        if !is_transient || failures >= ATTEMPTS_MAX {
+        if !is_transient || failures >= if self.is_patient { PATIENT_ATTEMPTS_MAX } else { ATTEMPTS_MAX } {
             return false;
         }
         self.shared.failed.fetch_add(1, Ordering::Relaxed);

@@ -12,6 +12,7 @@ use object_store::{Error, GetOptions, ObjectStore, ObjectStoreExt, PutMode, PutP
 
 use crate::connections::ObjectBody;
 use crate::shelf::{BucketError, ObjectVisitor, Shelf, StoredObject, failed, part_of, time_for, within};
+use crate::versions::VersionProbe;
 use ottla_base::env::Env;
 
 /// The time for one page of a listing.
@@ -22,12 +23,14 @@ const STATUS: &str = "HTTP";
 const RESERVED_BYTES_MAX: usize = 128 << 20;
 /// What the stores say with a 404 when the whole bucket is missing.
 const NO_BUCKET: [&str; 3] = ["NoSuchBucket", "ContainerNotFound", "bucket does not exist"];
+/// What they say when only the object is missing. Any other 404 may come from a gateway in front of the store.
+const NO_OBJECT: [&str; 2] = ["NoSuchKey", "BlobNotFound"];
 
 pub(crate) struct ObjectShelf {
     pub env: Env,
     pub store: Arc<dyn ObjectStore>,
-    /// An object has a version only if the bucket keeps older ones.
-    pub shows_versions: bool,
+    /// `None` if the store cannot be asked about old versions.
+    pub versions: Option<VersionProbe>,
 }
 
 #[async_trait]
@@ -94,9 +97,9 @@ impl Shelf for ObjectShelf {
         Ok(())
     }
 
-    async fn has_versions(&self, path: &str) -> Result<bool, BucketError> {
-        let answer = self.store.get(&Path::parse(path).map_err(failed)?).await.map_err(|it| missing_or_failed(&it))?;
-        Ok(self.shows_versions && answer.meta.version.is_some_and(|version| version != "null"))
+    async fn keeps_versions(&self, folder: &str) -> Result<bool, BucketError> {
+        let probe = self.versions.as_ref().ok_or_else(|| failed("Ottla cannot check the versioning of this store"))?;
+        probe.keeps_versions(folder).await
     }
 
     async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError> {
@@ -112,8 +115,11 @@ fn name_in(folder: &str, path: &Path) -> Option<String> {
     Some(if folder.is_empty() { rest } else { rest.strip_prefix('/')? }.to_owned())
 }
 
+/// A store in memory, and one part of Azure's batch deletion, report a missing object without an HTTP response.
 fn missing_or_failed(error: &Error) -> BucketError {
-    let is_missing = matches!(error, Error::NotFound { .. }) && !has_no_bucket(&error.to_string());
+    let said = cause_of(error);
+    let is_from_store = status_in(&said).is_none() || NO_OBJECT.iter().any(|code| said.contains(code));
+    let is_missing = matches!(error, Error::NotFound { .. }) && is_from_store && !has_no_bucket(&said);
     if is_missing { BucketError::NotFound } else { explained(error) }
 }
 
@@ -121,13 +127,18 @@ fn has_no_bucket(said: &str) -> bool {
     NO_BUCKET.iter().any(|words| said.contains(words))
 }
 
-/// The innermost cause, and what to do about it. The outer ones repeat the address.
-fn explained(error: &Error) -> BucketError {
+/// The innermost cause. The outer ones repeat the address.
+fn cause_of(error: &Error) -> String {
     let mut cause: &dyn std::error::Error = error;
     while let Some(inner) = cause.source() {
         cause = inner;
     }
-    let said = cause.to_string().replace("Server returned non-2xx status code:", STATUS);
+    cause.to_string().replace("Server returned non-2xx status code:", STATUS)
+}
+
+/// The cause, and what to do about it.
+fn explained(error: &Error) -> BucketError {
+    let said = cause_of(error);
     let has = |words: &[&str]| words.iter().any(|word| said.contains(word));
     let advice = match () {
         () if has_no_bucket(&said) => "; create the bucket, or correct ottla.tier.url",
@@ -143,9 +154,16 @@ fn explained(error: &Error) -> BucketError {
     if is_transient(&said) { BucketError::Transient(why) } else { BucketError::Failed(why) }
 }
 
-/// Of the statuses 4xx, only a timeout, a conflict and throttling are transient. `object_store` exposes the status and
-/// the store's error code only as text.
+/// Of the statuses 4xx, only a timeout, a conflict, throttling and a gateway's 404 are transient.
 fn is_transient(said: &str) -> bool {
-    let status = said.split(STATUS).skip(1).find_map(|rest| rest.strip_prefix(' ')?.get(..3)?.parse::<u16>().ok());
-    status.is_none_or(|status| matches!(status, 408 | 409 | 429 | 500..) || said.contains("RequestTimeout"))
+    match status_in(said) {
+        None | Some(408 | 409 | 429 | 500..) => true,
+        Some(404) => !has_no_bucket(said),
+        Some(_) => said.contains("RequestTimeout"),
+    }
+}
+
+/// `object_store` exposes the status and the store's error code only as text.
+fn status_in(said: &str) -> Option<u16> {
+    said.split(STATUS).skip(1).find_map(|rest| rest.strip_prefix(' ')?.get(..3)?.parse().ok())
 }

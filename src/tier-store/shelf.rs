@@ -52,7 +52,7 @@ pub(crate) trait Shelf: Send + Sync {
     async fn list(&self, folder: &str, after: Option<&str>, visit: &mut ObjectVisitor<'_>) -> Result<(), BucketError>;
     async fn folders(&self, folder: &str) -> Result<Vec<String>, BucketError>;
 
-    async fn has_versions(&self, _path: &str) -> Result<bool, BucketError> {
+    async fn keeps_versions(&self, _folder: &str) -> Result<bool, BucketError> {
         Ok(false)
     }
 }

@@ -103,7 +103,7 @@ impl BucketListing {
             Err(_) => unknown
                 .extend((before.tier.pack(id).is_none() && unknown.len() < UNKNOWN_MAX).then_some((id, bytes, 0))),
         };
-        parts.packs().visit(&mut note).await?;
+        parts.scanned_packs().visit(&mut note).await?;
         let mut missing: Vec<u64> =
             live.into_iter().zip(is_seen).filter(|(_, is_seen)| !is_seen).map(|it| it.0).collect();
         if unknown.len() == UNKNOWN_MAX {

@@ -12,7 +12,7 @@ use futures_util::future::join_all;
 use tokio::time::Instant;
 
 use crate::ownership::Ownership;
-use crate::restore_points::RestorePoints;
+use crate::restore_points::{JobNeeds, RestorePoints};
 use crate::search::removes_records;
 use crate::tier_parts::{JOB_PAUSE, TierParts};
 use ottla_base::ids::KafkaUuid;
@@ -83,16 +83,14 @@ impl Keeper {
             parts.findings.lock().generation = None;
             return self.ownership.confirm(parts).await.map(|_| true);
         }
-        let plan = self.plan(parts, image);
+        let mut plan = self.plan(parts, image);
         if !plan.overdue.is_empty() {
             parts.change(TierChange::Abandon(plan.overdue.clone())).await?;
         }
-        let retired = plan.cleared.iter().flat_map(|(_, keys)| keys);
-        let keys: BTreeSet<u64> = retired.clone().chain(&plan.spent_keys).copied().collect();
         let is_due = self.points.is_due(parts, image);
-        if !is_due && plan.expired.is_empty() && plan.condemned.is_empty() && keys.is_empty() && plan.cleared.is_empty()
-        {
-            return Ok(false);
+        let has_deletions = !plan.expired.is_empty() || !plan.condemned.is_empty() || !plan.spent_keys.is_empty();
+        if !is_due && !has_deletions && plan.cleared.is_empty() {
+            return self.points.failure().map_or(Ok(false), Err);
         }
         let generation = self.ownership.confirm(parts).await?;
         parts.findings.lock().generation = Some(generation);
@@ -100,10 +98,20 @@ impl Keeper {
             // The plan is older than the claim.
             return Ok(true);
         }
-        let replaces_all = retired.count() > 0 || plan.condemned.iter().any(|id| !self.points.has_released(*id));
-        if is_due || replaces_all {
-            self.points.write(parts, generation, replaces_all).await?;
+        let needs = JobNeeds {
+            packs: plan.condemned.iter().copied().filter(|id| !self.points.has_released(*id)).collect(),
+            jobs: plan.cleared.iter().filter(|(_, keys)| !keys.is_empty()).map(|(id, _)| *id).collect(),
+        };
+        if !needs.packs.is_empty() || !needs.jobs.is_empty() {
+            if !self.points.replace(parts, generation, needs).await? {
+                plan.condemned.retain(|id| self.points.has_released(*id));
+                plan.cleared.retain(|(_, keys)| keys.is_empty());
+            }
+        } else if is_due {
+            self.points.write(parts, generation).await?;
         }
+        let retired = plan.cleared.iter().flat_map(|(_, keys)| keys);
+        let keys: BTreeSet<u64> = retired.chain(&plan.spent_keys).copied().collect();
         let packs: Vec<PackId> = plan.condemned.iter().chain(&plan.expired).copied().collect();
         let outcome = delete(parts, &packs[..packs.len().min(DELETIONS_PER_ROUND)], keys).await;
         let cleared = &mut parts.findings.lock().cleared;
@@ -111,7 +119,8 @@ impl Keeper {
         for (id, keys) in plan.cleared.into_iter().filter(|(id, _)| outcome.is_ok() && self.points.has_job(*id)) {
             cleared.entry(id).or_default().extend(keys);
         }
-        outcome?.map_or(Ok(packs.len() > DELETIONS_PER_ROUND || !plan.condemned.is_empty()), Err)
+        let has_more = packs.len() > DELETIONS_PER_ROUND || !plan.condemned.is_empty();
+        outcome?.or(self.points.failure()).map_or(Ok(has_more), Err)
     }
 
     fn plan(&mut self, parts: &TierParts, image: &ClusterImage) -> KeeperPlan {

@@ -1,7 +1,7 @@
 //! Checks the keys of the tier by using them, and repairs what it can.
 //!
-//! Invariants: a key that a job has destroyed is never written again. A key is wrapped with a new root key only if
-//! a job says so, or every broker has that root key.
+//! Invariants: a key that a job has destroyed is never written again, and is deleted again if a late PUT has brought it
+//! back. A key is wrapped with a new root key only if a job says so, or every broker has that root key.
 
 use std::collections::BTreeMap;
 
@@ -13,10 +13,15 @@ use ottla_tier_format::{RootKeyUse, TierError};
 /// Writes the keys that the bucket has lost from this broker's memory again. Returns a failure if it has none of one.
 pub async fn restore_lost_keys(parts: &TierParts) -> Result<Option<TierError>, TierError> {
     let (keys, before) = (parts.packs().keys(), parts.metadata.image());
-    if before.tier.keys().next().is_none() || keys.root().is_none() {
+    let destroyed = || before.orders.iter().filter_map(|job| job.tier.as_ref()).flat_map(|it| &it.keys_destroyed);
+    if keys.root().is_none() || (before.tier.keys().next().is_none() && destroyed().next().is_none()) {
         return Ok(None);
     }
     let (stored, mut failure) = (keys.list().await?, None);
+    for id in destroyed().filter(|id| stored.binary_search(id).is_ok() && before.tier.key(**id).is_none()) {
+        keys.delete(*id).await?;
+        tracing::warn!(key = format!("{id:016x}"), "deleted a destroyed encryption key that reappeared in the bucket");
+    }
     for (id, _) in before.tier.keys().filter(|(id, _)| stored.binary_search(id).is_err()) {
         if !is_still_needed(parts, id).await? {
             continue;

@@ -1,7 +1,7 @@
 //! The restore points that the keeper writes and keeps, and the objects that they protect from deletion.
 //!
 //! Invariants: a point of another history is never deleted. A dead pack never lives again, so one that is dead in the
-//! oldest point of this history is needed by none of its points.
+//! oldest point of this history is needed by none of its points. A point that the bucket does not let go counts as kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -22,6 +22,8 @@ use ottla_tier_format::{RestorePoint, RestorePointName, TierError};
 /// Besides the newest few, the first point of each of so many parts of the retention is kept.
 const KEPT_PARTS: i64 = 12;
 const NEWEST_KEPT: usize = 3;
+/// Points are deleted oldest first. If a retention policy of the bucket protects these many, it protects the rest.
+const FAILED_DELETIONS_MAX: usize = 3;
 
 /// What a restore point does not need.
 #[derive(Default)]
@@ -41,6 +43,24 @@ pub struct RestorePoints {
     newest: Option<(Instant, RestorePointName, u32)>,
     /// A point of another history is younger than the retention.
     has_young_foreign: bool,
+    /// The last replacement of all points.
+    replacement: Option<Replacement>,
+    /// Why a point could not be deleted that has expired or is to be replaced.
+    failure: Option<TierError>,
+}
+
+/// What jobs need deleted, and so needs every earlier point deleted first.
+#[derive(Default)]
+pub struct JobNeeds {
+    pub packs: BTreeSet<PackId>,
+    /// The jobs that destroy keys.
+    pub jobs: BTreeSet<u32>,
+}
+
+/// A point that replaces all earlier ones. One of those that reappears, by a late PUT, is deleted again.
+struct Replacement {
+    point: RestorePointName,
+    needs: JobNeeds,
 }
 
 impl RestorePoints {
@@ -78,8 +98,37 @@ impl RestorePoints {
         self.oldest().is_some_and(|oldest| oldest.keys.contains(&key)) && !self.has_young_foreign
     }
 
-    /// Writes a point, and deletes those of this history that have expired; all of them if it `replaces_all`.
-    pub async fn write(&mut self, parts: &TierParts, generation: i64, replaces_all: bool) -> Result<(), TierError> {
+    /// Why the bucket keeps a point that should be gone.
+    pub fn failure(&self) -> Option<TierError> {
+        self.failure.clone()
+    }
+
+    /// Replaces all points by one that has none of these `needs`. False while an earlier point cannot be deleted.
+    pub async fn replace(&mut self, parts: &TierParts, generation: i64, needs: JobNeeds) -> Result<bool, TierError> {
+        let covers = |it: &Replacement| needs.packs.is_subset(&it.needs.packs) && needs.jobs.is_subset(&it.needs.jobs);
+        let image = parts.metadata.image();
+        if !self.replacement.as_ref().is_some_and(covers) {
+            self.write_point(parts, generation, Some(needs)).await?;
+        } else if self.is_due(parts, &image) {
+            self.write(parts, generation).await?;
+        } else if let Some((_, newest, _)) = self.newest {
+            self.prune(parts, &image, newest).await?;
+        }
+        let oldest = self.unneeded.keys().next();
+        Ok(self.replacement.as_ref().zip(oldest).is_some_and(|(replacement, oldest)| *oldest >= replacement.point))
+    }
+
+    /// Writes a point, and deletes those of this history that have expired.
+    pub async fn write(&mut self, parts: &TierParts, generation: i64) -> Result<(), TierError> {
+        self.write_point(parts, generation, None).await
+    }
+
+    async fn write_point(
+        &mut self,
+        parts: &TierParts,
+        generation: i64,
+        needs: Option<JobNeeds>,
+    ) -> Result<(), TierError> {
         self.newest = None;
         let (written_ms, image) = announce(parts).await?;
         if image.tier.owner.generation != generation {
@@ -94,28 +143,56 @@ impl RestorePoints {
         parts.tier.meters().note_restore_point(parts.env.wall_ms());
         self.written_ms.insert(name, written_ms);
         self.unneeded.insert(name, Unneeded::of(&image));
+        self.replacement = needs.map(|needs| Replacement { point: name, needs }).or(self.replacement.take());
         self.read_times(parts).await?;
-        let first = TierNote::FirstGeneration.get(&image).unwrap_or(0);
-        let (now_ms, retention) = (parts.env.wall_ms(), parts.restore_point_retention());
+        self.prune(parts, &image, name).await?;
+        self.newest = Some((parts.env.now(), name, image.orders.latest()));
+        Ok(())
+    }
+
+    /// Deletes the points of this history before the `newest` that are not kept, as far as the bucket allows.
+    async fn prune(
+        &mut self,
+        parts: &TierParts,
+        image: &ClusterImage,
+        newest: RestorePointName,
+    ) -> Result<(), TierError> {
+        let first = TierNote::FirstGeneration.get(image).unwrap_or(0);
+        let now_ms = parts.env.wall_ms();
+        let retention = parts.restore_point_retention();
+        let is_young = |written_ms: WallMillis| u128::from(now_ms.abs_diff(written_ms)) < retention.as_millis();
         let (own, foreign): (Vec<_>, Vec<_>) =
             self.written_ms.iter().map(|(name, ms)| (*name, *ms)).partition(|(it, _)| it.generation >= first);
-        self.has_young_foreign = foreign.iter().any(|(_, ms)| u128::from(now_ms.abs_diff(*ms)) < retention.as_millis());
-        let older: Vec<_> = own.into_iter().filter(|(other, _)| *other < name).collect();
-        let kept = kept_points(&older, now_ms, if replaces_all { Duration::ZERO } else { retention });
-        for (expired, _) in older.iter().filter(|(other, _)| !kept.contains(other)) {
-            parts.packs().delete_restore_point(*expired).await?;
-            self.written_ms.remove(expired);
+        self.has_young_foreign = foreign.iter().any(|(_, ms)| is_young(*ms));
+        let older: Vec<_> = own.into_iter().filter(|(other, _)| *other < newest).collect();
+        let replaced = older.partition_point(|(name, _)| self.replacement.as_ref().is_some_and(|it| *name < it.point));
+        let kept = kept_points(&older[replaced..], now_ms, retention);
+        let mut failures = 0;
+        self.failure = None;
+        for (index, (name, written_ms)) in older.iter().enumerate().filter(|(_, (name, _))| !kept.contains(name)) {
+            let Err(failure) = parts.packs().delete_restore_point(*name).await else {
+                self.written_ms.remove(name);
+                continue;
+            };
+            // A point that is only being thinned out holds up nothing.
+            if index < replaced || !is_young(*written_ms) {
+                self.failure.get_or_insert(failure);
+            }
+            failures += 1;
+            if failures == FAILED_DELETIONS_MAX {
+                break;
+            }
         }
-        self.unneeded.retain(|other, _| kept.contains(other) || *other == name);
-        if let Some(oldest) = kept.first().filter(|oldest| !self.unneeded.contains_key(oldest)) {
-            let unneeded = match parts.packs().read_restore_point(*oldest).await {
+        let oldest = older.iter().map(|(name, _)| *name).find(|name| self.written_ms.contains_key(name));
+        if let Some(oldest) = oldest.filter(|oldest| !self.unneeded.contains_key(oldest)) {
+            let unneeded = match parts.packs().read_restore_point(oldest).await {
                 Ok(point) => Unneeded::of(&point.image),
                 Err(failure @ TierError::Unavailable(_)) => return Err(failure),
                 Err(_) => Unneeded::default(),
             };
-            self.unneeded.insert(*oldest, unneeded);
+            self.unneeded.insert(oldest, unneeded);
         }
-        self.newest = Some((parts.env.now(), name, image.orders.latest()));
+        self.unneeded.retain(|name, _| kept.contains(name) || *name == newest || Some(*name) == oldest);
         Ok(())
     }
 

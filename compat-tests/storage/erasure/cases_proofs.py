@@ -123,8 +123,16 @@ def test_tier_of_an_earlier_topic(work: Path) -> None:
     ottla(work, *VERIFY, *overrides(tier), code=1, says="1 erased record still readable")
 
 
+def set_versioning(store: buckets.Store, status: str) -> None:
+    connection = http.client.HTTPConnection("127.0.0.1", store.port, timeout=LIMIT_S)
+    connection.request("PUT", f"/{buckets.BUCKET}?versioning",
+                       f"<VersioningConfiguration><Status>{status}</Status></VersioningConfiguration>")
+    assert connection.getresponse().status == 200
+    connection.close()
+
+
 def test_versioned_bucket(work: Path) -> None:
-    """Nothing is proved for a bucket that keeps old versions, also if it began to after the cluster had claimed it."""
+    """Nothing is proved for a bucket that keeps old versions, also if versioning began late or is suspended."""
     with buckets.store("moto", work) as store:
         verify = (*VERIFY, *overrides(store.settings()))
         with Broker(Target.from_env(), work, {**QUIET, **EAGER_TIER, **store.settings()}) as broker:
@@ -137,11 +145,10 @@ def test_versioned_bucket(work: Path) -> None:
             until("the topic is uploaded", lambda: store.objects("packs"))
             site.erase("t", "--receipt", "receipt.json")
             ottla(work, *verify, says="proved: nothing")
-            connection = http.client.HTTPConnection("127.0.0.1", store.port, timeout=LIMIT_S)
-            connection.request("PUT", f"/{buckets.BUCKET}?versioning",
-                               "<VersioningConfiguration><Status>Enabled</Status></VersioningConfiguration>")
-            assert connection.getresponse().status == 200
-            connection.close()
+            set_versioning(store, "Enabled")
+            site.erase("t", "--receipt", "receipt.json")
+            assert "proved" not in ottla(work, *verify, code=2, says="keeps old versions")
+            set_versioning(store, "Suspended")
             site.erase("t", "--receipt", "receipt.json")
         assert "proved" not in ottla(work, *verify, code=2, says="keeps old versions")
         ottla(work, *verify, "--ignore-object-versions", says="Old versions of objects: not checked")

@@ -16,7 +16,7 @@ use ottla_config::Config;
 use ottla_encryption::RootKeys;
 use ottla_metadata::tier::Run;
 use ottla_tier_format::{Packs, TierError};
-use ottla_tier_store::{Bucket, BucketError};
+use ottla_tier_store::Bucket;
 
 const TABLES_AT_ONCE: usize = 32;
 const NAME_REMEDY: &str = "If the topic is new, verify again after the next restore point is written. If the topic was \
@@ -47,6 +47,8 @@ pub async fn prove_tier(
     if packs.owner().await.map_err(failed)?.0 == 0 {
         return Err(format!("ottla.tier.url: {bucket} has no data for cluster {}", claim.cluster_id));
     }
+    // The bucket has responded, so it is worth waiting for.
+    let packs = Packs::new(env, packs.bucket().patient(), packs.keys().root().cloned());
     let (keys, mut objects) = (packs.keys().list().await.map_err(failed)?, Vec::new());
     if let Some((_, name)) = packs.visit_all(&mut |id, bytes| objects.push((id, bytes))).await.map_err(failed)? {
         return Err(format!(
@@ -80,21 +82,11 @@ pub async fn prove_tier(
     claim.conclude(search.proof, &search.unnamed, NAME_REMEDY).map(Some)
 }
 
-/// True if the bucket that `config` names shows that it keeps old versions of objects, which no proof can read.
+/// True if the bucket that `config` names may keep old versions of objects, which no proof can read. Fails if the store
+/// does not say.
 pub async fn tier_keeps_versions(env: &Env, claim: &ErasureClaim, config: &Config) -> Result<bool, String> {
     let Some(bucket) = Bucket::open(env, config)? else { return Ok(false) };
-    let packs = Packs::new(env, bucket.read_only().below(&claim.cluster_id), None);
-    let failed = |error: TierError| format!("{bucket}: {error}");
-    let (generation, _) = packs.owner().await.map_err(failed)?;
-    if packs.keeps_versions(generation).await.map_err(failed)? {
-        return Ok(true);
-    }
-    // An object from before versioning was enabled has no version, so the newest one is asked too.
-    let Some(newest) = packs.restore_points().await.map_err(failed)?.pop() else { return Ok(false) };
-    match packs.bucket().has_versions(&newest.to_string()).await {
-        Err(BucketError::NotFound) => Ok(false),
-        answer => answer.map_err(|error| format!("{bucket}: {error}")),
-    }
+    bucket.below(&claim.cluster_id).patient().keeps_versions().await.map_err(|error| error.to_string())
 }
 
 /// The names in the newest restore point of each generation.

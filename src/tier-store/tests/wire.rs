@@ -19,6 +19,7 @@ use ottla_base::env::memory::MemoryNetwork;
 const S3: &str = "url=s3://b/p credentials=keys access.key.id=id secret.access.key=secret";
 /// The status of an answer that never comes.
 const NEVER: u16 = 0;
+const NO_KEY: (u16, &str) = (404, "<Error><Code>NoSuchKey</Code></Error>");
 
 #[derive(Default)]
 struct ScriptedStore {
@@ -69,7 +70,7 @@ impl ScriptedStore {
 async fn refusals_are_told_apart_and_not_repeated() {
     let no_bucket = (404, "<Error><Code>NoSuchBucket</Code></Error>");
     let denied = "<Code>SignatureDoesNotMatch</Code><Message>No.</Message><CanonicalRequest>hush</CanonicalRequest>";
-    let answers = [(404, ""), no_bucket, (404, ""), no_bucket, (404, ""), (412, ""), (403, denied)];
+    let answers = [NO_KEY, no_bucket, NO_KEY, no_bucket, no_bucket, (412, ""), (403, denied)];
     let (bucket, store) = ScriptedStore::start(S3, &answers).await;
     assert_eq!(bucket.get("a").await, Err(BucketError::NotFound));
     assert_fails(bucket.get("a").await, "create the bucket");
@@ -91,6 +92,50 @@ async fn transient_failures_are_repeated_up_to_three_times() {
     assert_eq!(bucket.create("a", "x".into()).await, Err(BucketError::Exists));
     assert_fails(bucket.put("a", vec![]).await, "503");
     assert_eq!((store.requests.lock().len(), bucket.requests().failed), (answers.len(), 8));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_404_of_a_gateway_is_not_a_missing_object() {
+    let gateway = (404, "404 page not found");
+    let (bucket, _) = ScriptedStore::start(S3, &[&[gateway, (200, "x")][..], &[gateway; 8]].concat()).await;
+    assert_eq!(bucket.get("a").await.unwrap(), "x");
+    assert_fails(bucket.get("a").await, "404");
+    assert_fails(bucket.delete("a").await, "404");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_scan_outlasts_throttling_and_requests_without_a_response() {
+    let answers = [&[(503, ""); 6][..], &[(NEVER, ""), (200, "x")], &[(503, ""); 8]].concat();
+    let (bucket, _) = ScriptedStore::start(S3, &answers).await;
+    assert_eq!(bucket.patient().get("a").await.unwrap(), "x");
+    assert_fails(bucket.patient().get("a").await, "503");
+}
+
+#[tokio::test(start_paused = true)]
+async fn only_the_store_can_say_that_it_keeps_no_versions() {
+    let azure = "url=az://b/p azure.account=a credentials=keys secret.access.key=c2VjcmV0";
+    let denied = (403, "<Code>AccessDenied</Code>");
+    let suspended = (200, "<VersioningConfiguration><Status>Suspended</Status></VersioningConfiguration>");
+    let first = (200, "<ListVersionsResult><IsTruncated>true</IsTruncated><NextKeyMarker>k</NextKeyMarker></L>");
+    let unversioned = (200, "<ListVersionsResult><Version><VersionId>null</VersionId></Version></L>");
+    let marker = (200, "<ListVersionsResult><DeleteMarker><VersionId>null</VersionId></DeleteMarker></L>");
+    let blobs = (200, "<EnumerationResults><NextMarker>m</NextMarker></EnumerationResults>");
+    let cases = [
+        (S3, vec![(200, "<VersioningConfiguration/>")], Some(false)),
+        (S3, vec![suspended], Some(true)),
+        (S3, vec![denied, first, unversioned], Some(false)),
+        (S3, vec![denied, first, marker], Some(true)),
+        (S3, vec![denied, first, first], None),
+        (S3, vec![(200, "<ListBucketResult/>"), denied], None),
+        (azure, vec![blobs, (200, "<EnumerationResults><NextMarker/></EnumerationResults>")], Some(false)),
+        (azure, vec![blobs, (200, "<EnumerationResults><Blob><VersionId>1</VersionId></Blob></E>")], Some(true)),
+        ("url=gs://b credentials=instance", vec![], None),
+    ];
+    for (words, answers, expected) in cases {
+        let (bucket, store) = ScriptedStore::start(words, &answers).await;
+        assert_eq!(bucket.keeps_versions().await.ok(), expected, "{answers:?}");
+        assert_eq!(store.headers("authorization").iter().filter(|it| !it.is_empty()).count(), answers.len());
+    }
 }
 
 #[tokio::test(start_paused = true)]
