@@ -13,7 +13,7 @@ from runner.folders import TESTS, folder_of
 from runner.suite import Prepare, Program
 
 # The commit that is built if the variable names no binary.
-RELEASES = {"OTTLA_OLD_BIN": "1c1c712", "OTTLA_PREVIOUS_BIN": "928d2afa"}
+RELEASES = {"OTTLA_OLD_BIN": "1c1c712", "OTTLA_PREVIOUS_BIN": "928d2afa", "OTTLA_LEVEL_7_BIN": "c99f0f61"}
 # The files in which pytest looks for tests, and whose asserts it rewrites, unless a suite names others.
 TEST_FILES = "test_*.py *_cases.py cases_*.py"
 

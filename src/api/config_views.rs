@@ -7,7 +7,9 @@ use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourc
 use kafka_protocol::protocol::StrBytes;
 
 use crate::translate::text;
-use ottla_config::{Described, Synonym};
+use ottla_config::{Config, Described, Synonym};
+use ottla_metadata::tier_retention::TieredRetention;
+use ottla_metadata::{ClusterImage, ResourceKind};
 
 /// What settings belong to (`ConfigResource.Type`).
 pub mod resource {
@@ -68,6 +70,19 @@ pub fn created(setting: &Described) -> CreatableTopicConfigs {
         .with_read_only(setting.read_only)
         .with_config_source(setting.source)
         .with_is_sensitive(setting.sensitive)
+}
+
+/// The settings of a topic. A tiered topic inherits the cluster's retention, which may differ from this broker's.
+pub(crate) fn describe_topic(image: &ClusterImage, config: &Config, name: &str) -> Vec<Described> {
+    let own = image.settings.of(ResourceKind::Topic, name);
+    let mut settings = config.describe_topic(&own);
+    let effective = TieredRetention::of(image).apply(own.clone());
+    for setting in settings.iter_mut().filter(|setting| !own.contains_key(&setting.name)) {
+        if let Some(value) = effective.get(&setting.name) {
+            setting.value = Some(value.clone());
+        }
+    }
+    settings
 }
 
 #[cfg(test)]

@@ -11,6 +11,7 @@ use super::progress::with_progress;
 use super::{print_line, refuse};
 use ottla_base::env::Env;
 use ottla_config::Loaded;
+use ottla_metadata::state_table::RecoveryPath;
 use ottla_server::{AdminCommand, AdminResponse, SOCKET};
 use ottla_storage::backups::{self, Manifest};
 
@@ -22,6 +23,8 @@ const ELSEWHERE: &str = "backup not found: the broker wrote the backup to a dire
 const RING_NOT_COPIED: &str = "The backup is encrypted and does not include the key ring, the file that holds the \
     encryption keys. Copy that file now and store it separately from the backup. The file's path is set by \
     ottla.encryption.key.ring (default: `key-ring` in the data directory).";
+const CHANGES_LOST: &str = "Changes made after the backup are lost. Repeat any erasures, password changes, and \
+    deletions of users and ACLs.";
 const RING_NOT_RESTORED: &str = "The restored data is encrypted. Before you start the node:\n  1. Set \
     ottla.encryption.root.key.\n  2. Copy the node's current key ring (the file `key-ring`) into a restored \
     directory, or set ottla.encryption.key.ring to the file's path.";
@@ -151,7 +154,9 @@ impl Restore {
                 if self.allow_damage {
                     print_line("Checksums were not verified. To verify them, run `ottla verify` on the directories.");
                 }
+                print_line(CHANGES_LOST);
                 if ottla_offline::is_encrypted(&self.directories) {
+                    RecoveryPath::Restore.losses().into_iter().for_each(print_line);
                     print_line(RING_NOT_RESTORED);
                 }
                 ExitCode::SUCCESS

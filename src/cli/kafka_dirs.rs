@@ -13,6 +13,7 @@ use super::{CLOSE_TIMEOUT, print_error, print_line, refuse};
 use ottla_api::supported_features;
 use ottla_base::env::Env;
 use ottla_config::Config;
+use ottla_metadata::state_table::RecoveryPath;
 use ottla_offline::{Transfer, TransferProgress, TransferReport};
 
 /// Import the data directories of a stopped Apache Kafka cluster into one node.
@@ -89,6 +90,7 @@ impl ExportArgs {
         let export = async |env: &Env, transfer: &Transfer<'_>| ottla_offline::export_with_keys(env, transfer, &keys);
         run("export", &self.sources, config, export, |report| {
             print_line(format!("Exported {report}."));
+            RecoveryPath::Export.losses().into_iter().for_each(print_line);
             let (node, path) = (config.broker().node_id, config.broker().log_dirs.join(","));
             print_line(format!("Start Kafka as node {node} with log.dirs={path}. Do not set metadata.log.dir."));
             if report.replication_factor > 1 {

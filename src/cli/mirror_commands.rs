@@ -19,6 +19,7 @@ use ottla_admin::mirror_findings::MirrorTrouble;
 use ottla_admin::mirrors::{MirrorAction, MirrorFacts, MirrorSource, MirrorState};
 use ottla_base::phrases::{counted, printable, time_span};
 use ottla_client::KafkaClient;
+use ottla_metadata::state_table::RecoveryPath;
 use ottla_tools::mirrors::{self, MirrorStop, MirrorTopicChoice, words};
 
 const GOES_ON: &str = "The cutover continues in the background. Rerun this command to keep waiting. To cancel the \
@@ -194,6 +195,7 @@ impl MirrorInvocation<'_> {
         }
         let (count, how) =
             (counted(stopped.len(), "topic"), if force { "by force" } else { "with all records copied" });
+        self.say_losses(RecoveryPath::Cutover);
         let sentence = format!(
             "Cutover complete: {count} STOPPED {how} (took {}). Clients can now produce to this cluster",
             time_span(self.took_ms())
@@ -244,6 +246,10 @@ impl MirrorInvocation<'_> {
     pub(super) fn say(&self, sentence: impl AsRef<str>) {
         let line = format!("{}.", printable(sentence.as_ref()));
         if self.json { print_error(&line) } else { print_line(line) }
+    }
+
+    pub(super) fn say_losses(&self, path: RecoveryPath) {
+        path.losses().iter().for_each(|losses| self.say(losses.trim_end_matches('.')));
     }
 
     fn took_ms(&self) -> i64 {

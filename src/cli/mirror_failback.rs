@@ -13,6 +13,7 @@ use super::mirror_commands::MirrorInvocation;
 use ottla_admin::mirror_findings::MirrorTrouble;
 use ottla_admin::mirrors::MirrorAction;
 use ottla_base::phrases::{counted, time_span};
+use ottla_metadata::state_table::RecoveryPath;
 use ottla_tools::mirrors::{DivergedOffsets, await_diverged, await_truncated, save_diverged, words};
 
 const GOES_ON: &str = "The failback is unfinished, so the topics stay read-only. Rerun with --failback to continue. \
@@ -36,6 +37,7 @@ impl MirrorInvocation<'_> {
         dropped.map_err(|why| format!("{}.\n{GOES_ON}.", why.trim_end_matches('.')))?;
         let truncated = env.timeout(timeout, Box::pin(await_truncated(self.client, chosen, &mut reason))).await;
         truncated.ok_or_else(|| late(&reason))??;
+        self.say_losses(RecoveryPath::Failback);
         let mirror = self.find().await?;
         let notices = mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|it| it.area == "erasures");
         notices.for_each(|notice| self.say(words::notice(notice)));

@@ -13,6 +13,7 @@ use ottla_base::ids::{KafkaUuid, WallMillis};
 
 pub(crate) const RESOURCE: &str = "quorum";
 const KEY: &str = "history";
+const RECOVERED_MS: &str = "recovered.ms";
 
 /// The history of a metadata log. The default is that of every cluster whose founder did not write one.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
@@ -62,6 +63,17 @@ impl History {
         };
         Some(History { id, founded_ms, is_partial, recoveries: words.map(KafkaUuid::parse).collect::<Option<_>>()? })
     }
+}
+
+/// The time of the latest restore or recovery.
+pub fn recovered_ms(image: &ClusterImage) -> Option<WallMillis> {
+    image.settings.of(ResourceKind::Broker, RESOURCE).get(RECOVERED_MS)?.parse().ok()
+}
+
+/// The record that sets [`recovered_ms`].
+pub fn recovered_ms_record(now_ms: WallMillis) -> MetadataRecord {
+    let value = Some(now_ms.to_string());
+    MetadataRecord::Config { kind: ResourceKind::Broker, name: RESOURCE.into(), key: RECOVERED_MS.into(), value }
 }
 
 impl fmt::Display for History {

@@ -2,6 +2,8 @@
 //!
 //! Notes are settings of a broker whose name is no number: no request can name it, and every release keeps it. Pure.
 
+use std::collections::BTreeSet;
+
 use serde::{Deserialize, Serialize};
 
 use crate::ClusterImage;
@@ -10,6 +12,8 @@ use crate::settings::ResourceKind;
 use ottla_base::ids::{Offset, WallMillis};
 
 const RESOURCE: &str = "tier";
+/// The key of [`recovered_access`].
+pub const RECOVERED_ACCESS: &str = "recovered.access";
 
 /// The name of a note. Each has a number as its value.
 #[derive(Clone, Copy, PartialEq, Eq, Debug, Serialize, Deserialize)]
@@ -103,6 +107,20 @@ impl TierStanding {
         };
         let all = [TierNote::Recovered, TierNote::Rebuilding, TierNote::Adopted];
         let values = all.map(|note| (note, set.filter(|(of, _)| *of == note).map(|(_, value)| value)));
-        values.into_iter().filter(|(note, value)| note.get(image) != *value).map(|(note, it)| note.record(it)).collect()
+        let changed = values.into_iter().filter(|(note, value)| note.get(image) != *value);
+        let is_adopted = !self.awaits_manifest() && recovered_access(image).is_some();
+        changed.map(|(note, it)| note.record(it)).chain(is_adopted.then(|| recovered_access_record(None))).collect()
     }
+}
+
+/// The digests of the users, tokens and ACLs with which the cluster was recovered, until it has adopted the manifest.
+pub fn recovered_access(image: &ClusterImage) -> Option<BTreeSet<u64>> {
+    let notes = image.settings.of(ResourceKind::Broker, RESOURCE);
+    Some(notes.get(RECOVERED_ACCESS)?.split(' ').filter_map(|word| u64::from_str_radix(word, 16).ok()).collect())
+}
+
+/// The record that sets or deletes [`recovered_access`].
+pub fn recovered_access_record(digests: Option<BTreeSet<u64>>) -> MetadataRecord {
+    let value = digests.map(|all| all.iter().map(|digest| format!("{digest:x} ")).collect());
+    MetadataRecord::Config { kind: ResourceKind::Broker, name: RESOURCE.into(), key: RECOVERED_ACCESS.into(), value }
 }

@@ -19,6 +19,7 @@
 //! Main test suites: `cluster`, `chaos`, `restarts`, `operations`, `runbooks`, `balancing`, `feature-gate`, `policies`.
 //! `compat-tests/run.py --list --for src/metadata` lists all of them.
 
+mod adopted_access;
 mod archived_erasures;
 #[cfg(test)]
 mod cluster_tests;
@@ -39,10 +40,13 @@ mod recovery;
 mod remote;
 mod requests;
 pub mod resigning;
+pub mod state_table;
 #[cfg(test)]
 mod tests;
+pub mod tier_retention;
 mod voters;
 
+pub use adopted_access::adopted_access;
 pub use archived_erasures::{erasure_in_record, erasure_of};
 pub use controller::acls::DeletedAcls;
 pub use controller::balancing::requests::BalancePolicy;
@@ -88,15 +92,15 @@ pub use ottla_image::client_quotas::{
 };
 pub use ottla_image::credentials::ScramCredentials;
 pub use ottla_image::features::Features;
-pub use ottla_image::history::History;
+pub use ottla_image::history::{History, recovered_ms};
 pub use ottla_image::jobs::{Job, JobChange, JobKind, JobReport, JobState, Jobs};
 pub use ottla_image::partitions::{PartitionChange, PartitionRegistration, directory};
 pub use ottla_image::record::MetadataRecord;
 pub use ottla_image::restored_producers::{is_restored_producer, with_restored_producers};
 pub use ottla_image::settings::{ResourceKind, SettingMap, Settings, all_settings, memory_of_group, memory_of_groups};
 pub use ottla_image::tokens::{DelegationToken, DelegationTokens};
+pub use ottla_image::topics::{DELETED_MAX, deleted_names, earlier_ids};
 pub use ottla_image::topics::{Topic, TopicChanges, Topics};
-pub use ottla_image::topics::{deleted_names, earlier_ids};
 pub use ottla_image::{ActiveController, ClusterImage, ImageIndex, ReplayError};
 pub use ottla_image::{ClusterRecord, fields, jobs, later_records, replay_records};
 pub use policies::ActivePolicies;
@@ -110,7 +114,7 @@ pub use quorum::stored::{
     StoredEntry, StoredMetadata, StoredPayload, read_bootstrap, write_bootstrap, write_first_voters,
 };
 pub use quorum::types::{Member, MemberEndpoint, VoterChange, VoterId};
-pub use recovery::{Recovery, SurvivingCopy};
+pub use recovery::{EPOCH_STRIDE, Recovery, SurvivingCopy, mixes_backups, recover_only_voter};
 pub use remote::protocol_name;
 
 /// The manifest of the tier, and the notes beside it.

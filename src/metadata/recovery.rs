@@ -1,21 +1,33 @@
-//! The metadata image of a cluster after one surviving controller has replaced its quorum (`ottla recover`).
+//! The metadata image of a cluster that has gone back in time: by `ottla recover`, `ottla restore-cluster`, or the start
+//! of a single voter from a backup. One surviving controller replaces the quorum.
 //!
-//! The lost voters may have committed more than the survivor has. Invariants: every epoch, metadata offset and producer
-//! id continues above whatever they can have used; every broker is fenced; no replica is elected that was not in sync,
-//! unless the survivor leaves the cluster. Pure.
+//! The lost voters may have committed more than the survivor has. Invariants: every epoch, metadata offset and counter
+//! of the [state table](crate::state_table) continues above whatever they can have used; every broker is fenced; no
+//! replica is elected that was not in sync, unless the survivor leaves the cluster.
 
+use std::io;
+
+use crate::adopted_access::note_entries;
+use crate::quorum::rewrite::{ALL_KEYS, write_only_voter};
+use crate::quorum::stored::StoredMetadata;
+use crate::quorum::types::{Member, MemberEndpoint, VoterId};
+use crate::state_table::{Fate, RecoveryPath, StateKind};
+use crate::tier_retention::forget_declarations;
 use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId, WallMillis};
+use ottla_base::meta_store::MetaStore;
 use ottla_image::brokers::Broker;
 use ottla_image::features::KRAFT_VERSION;
-use ottla_image::history::History;
+use ottla_image::history::{History, recovered_ms_record};
 use ottla_image::partitions::{PartitionRegistration, directory};
 use ottla_image::record::MetadataRecord;
+use ottla_image::restored_producers::with_restored_producers;
 use ottla_image::tier::{TierOwner, TierRecord};
 use ottla_image::tier_notes::TierStanding;
 use ottla_image::{ClusterImage, ClusterRecord, ImageIndex, later_records, replay_records};
 
-/// How far epochs, and how far offsets and producer ids, rise at least.
-const EPOCH_STRIDE: i32 = 1_000_000;
+/// A recovery raises every epoch by at least this much.
+pub const EPOCH_STRIDE: i32 = 1_000_000;
+/// The same for metadata offsets and producer IDs.
 const ID_STRIDE: i64 = 1 << 40;
 
 /// Counters also rise with the time since this moment (2026-01-01), so that a backup that is recovered a second time
@@ -90,19 +102,22 @@ impl Recovery {
             records.push(match record {
                 MetadataRecord::ControllerClaim { .. } => continue,
                 MetadataRecord::RegisterBroker(broker) if self.is_alone && broker.id != self.node => continue,
-                MetadataRecord::RegisterBroker(broker) => {
+                MetadataRecord::RegisterBroker(mut broker) => {
+                    forget_declarations(&mut broker);
                     MetadataRecord::RegisterBroker(Broker { fenced: true, shutting_down: None, ..broker })
                 }
                 MetadataRecord::Partition { topic, index, registration } => {
                     let registration = self.partition(registration, before.features.has_elr())?;
                     MetadataRecord::Partition { topic, index, registration }
                 }
-                MetadataRecord::ProducerIds { next } => MetadataRecord::ProducerIds { next: self.id_after(next)? },
-                other => other,
+                other if StateKind::of_record(&other).is_carried(RecoveryPath::Recover) => other,
+                _ => continue,
             });
         }
+        for kind in RecoveryPath::Recover.kinds(Fate::Advanced) {
+            records.push(self.advance(kind, before)?);
+        }
         records.push(MetadataRecord::FeatureLevel { name: KRAFT_VERSION.to_owned(), level: self.kraft_version });
-        records.push(self.history(before).record());
         records.extend(self.tier(before));
         let records: Vec<_> = records.into_iter().map(ClusterRecord::Base).chain(later_records(before)).collect();
         let index = ImageIndex {
@@ -111,6 +126,18 @@ impl Recovery {
         };
         let image = replay_records(ClusterImage::default(), &records).map_err(|misfit| misfit.to_string())?;
         Ok(ClusterImage { index, ..image })
+    }
+
+    /// The record after which a counter continues above every value that the lost cluster can have used.
+    fn advance(&self, kind: StateKind, before: &ClusterImage) -> Result<MetadataRecord, String> {
+        match kind {
+            StateKind::ProducerIds => Ok(MetadataRecord::ProducerIds { next: self.id_after(before.producer_ids)? }),
+            // In a history with a recovery, the controller numbers jobs from its epoch.
+            StateKind::JobIds => Ok(self.history(before).record()),
+            // The registry skips a range of IDs whose length depends on this time.
+            StateKind::SchemaIds => Ok(recovered_ms_record(self.now_ms)),
+            other => unreachable!("{other:?} is not a counter"),
+        }
     }
 
     /// The bucket may be ahead of the survivor, so the cluster gives up its claim: no object has the new token.
@@ -126,7 +153,10 @@ impl Recovery {
         };
         let owner = before.tier.owner;
         let owner = TierOwner { token: self.id, previous: self.id, other: Some(owner.generation), ..owner };
-        standing.records(before).into_iter().chain([MetadataRecord::Tier(TierRecord::Owner(owner))]).collect()
+        let mut records = standing.records(before);
+        records.extend(note_entries(before).filter(|_| standing.awaits_manifest()));
+        records.push(MetadataRecord::Tier(TierRecord::Owner(owner)));
+        records
     }
 
     /// A node that leaves is no relation of its cluster, whose voters would otherwise take themselves for superseded.
@@ -166,6 +196,35 @@ impl Recovery {
         partition.partition_epoch = self.epoch_after(partition.partition_epoch)?;
         Ok(partition)
     }
+}
+
+/// True if a survivor that was restored from a backup lacks an in-sync replica, so that the cluster will have records
+/// from different instants.
+pub fn mixes_backups(recovery: &Recovery, image: &ClusterImage) -> bool {
+    [SurvivingCopy::Behind, SurvivingCopy::Missing].into_iter().any(|copy| !recovery.partitions(image, copy).is_empty())
+}
+
+/// Recovers the `store` of a node that was restored from a backup, if the node is the only voter and `is_due` agrees.
+/// The quorum keeps its `kraft.version`. Returns whether the store has changed. Blocking.
+pub fn recover_only_voter(
+    store: &dyn MetaStore,
+    recovery: Recovery,
+    endpoints: Vec<MemberEndpoint>,
+    is_due: impl FnOnce(&StoredMetadata) -> bool,
+) -> io::Result<bool> {
+    let stored = StoredMetadata::read(&store.scan(ALL_KEYS.0, ALL_KEYS.1)?);
+    let [(voter, directory)] = stored.voters[..] else { return Ok(false) };
+    if voter != recovery.node.0 || stored.image.cluster_id.is_none() || !is_due(&stored) {
+        return Ok(false);
+    }
+    if let Some(damage) = stored.wrong.first() {
+        return Err(io::Error::other(format!("the metadata is corrupt: {damage}")));
+    }
+    let recovery = Recovery { kraft_version: stored.image.features.level(KRAFT_VERSION), ..recovery };
+    let image = recovery.image(&stored.image).map_err(io::Error::other)?;
+    let image = if mixes_backups(&recovery, &stored.image) { with_restored_producers(&image) } else { image };
+    write_only_voter(store, &image, (VoterId::new(recovery.node, directory), Member { endpoints }))?;
+    Ok(true)
 }
 
 #[cfg(test)]

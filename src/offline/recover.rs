@@ -143,6 +143,7 @@ impl Rescue {
         lines.push(
             "  any records and metadata changes written to the cluster after this node's last metadata update".into(),
         );
+        lines.push("  among them password changes, and deletions of users and ACLs: repeat those afterwards".into());
         if self.mixes_backups() {
             lines.push("  all or part of the transactions that were in progress while the backups were taken".into());
         }
@@ -233,9 +234,8 @@ impl Rescue {
     /// True if the cluster will have records from different instants: this node was restored from a backup, and does
     /// not have an in-sync replica of every partition.
     fn mixes_backups(&self) -> bool {
-        let has_any = |copy| !self.recovery.partitions(&self.stored.image, copy).is_empty();
         self.directories.iter().any(|directory| is_unrecovered_copy(&directory.path))
-            && (has_any(SurvivingCopy::Behind) || has_any(SurvivingCopy::Missing))
+            && ottla_metadata::mixes_backups(&self.recovery, &self.stored.image)
     }
 
     fn finish(&self) -> Result<String, String> {

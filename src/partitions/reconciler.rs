@@ -39,6 +39,7 @@ use ottla_config::queues::{DelaySettings, delay_target};
 use ottla_config::{Config, TopicSettings};
 use ottla_metadata::gate::levels::finalized_level;
 use ottla_metadata::tier::{TierManifest, TierStanding};
+use ottla_metadata::tier_retention::TieredRetention;
 use ottla_metadata::{
     ClusterImage, Failback, Jobs, MirroredTopic, PartitionRegistration, ProducerIdSpace, ResourceKind, Settings, Topic,
     TopicChanges, Topics, directory,
@@ -90,6 +91,7 @@ pub struct Reconciler {
     orders: Jobs,
     manifest: TierManifest,
     awaits_manifest: bool,
+    tiered_retention: TieredRetention,
 }
 
 impl Reconciler {
@@ -139,6 +141,7 @@ impl Reconciler {
             orders: Jobs::default(),
             manifest: TierManifest::default(),
             awaits_manifest: false,
+            tiered_retention: TieredRetention::default(),
         })
     }
 
@@ -211,12 +214,13 @@ impl Reconciler {
     }
 
     /// The topics that have changed since the last image, or have other settings or orders. All of them, if the
-    /// broker's settings have changed, or the cluster has begun or ceased to wait for the manifest of its tier.
+    /// defaults have changed, or the cluster has begun or ceased to wait for the manifest of its tier.
     fn changes(&mut self, image: &ClusterImage, defaults: &Arc<Config>) -> TopicChanges {
         let mut changes = image.topics.changes_since(&self.topics);
         let awaited_manifest = std::mem::replace(&mut self.awaits_manifest, TierStanding::of(image).awaits_manifest());
         let has_same_defaults = self.defaults.as_ref().is_some_and(|held| Arc::ptr_eq(held, defaults));
-        if has_same_defaults && awaited_manifest == self.awaits_manifest {
+        let retention = std::mem::replace(&mut self.tiered_retention, TieredRetention::of(image));
+        if has_same_defaults && retention == self.tiered_retention && awaited_manifest == self.awaits_manifest {
             let names = image.settings.changed_since(&self.settings, ResourceKind::Topic);
             let mirrored = MirroredTopic::changed(&image.settings, &self.settings);
             let names = names.iter().map(|name| &**name).chain(mirrored.iter().map(String::as_str));
@@ -244,7 +248,8 @@ impl Reconciler {
         is_mirror: bool,
     ) -> (Arc<TopicSettings>, bool) {
         let is_failing_back = is_mirror && Failback::running(image, topic).is_some();
-        let made_of = (image.settings.of(ResourceKind::Topic, &topic.name), [is_mirror, is_failing_back]);
+        let overrides = self.tiered_retention.apply(image.settings.of(ResourceKind::Topic, &topic.name));
+        let made_of = (overrides, [is_mirror, is_failing_back]);
         if let Some((held, settings)) = self.configured.get(&topic.id)
             && *held == made_of
         {

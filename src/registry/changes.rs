@@ -159,14 +159,17 @@ pub(crate) fn delete_context(call: &RegistryCall, state: &RegistryState) -> Deci
     Ok(RegistryDecision { records, answer: Vec::new() })
 }
 
+/// The record after which the IDs of a context continue above `id`.
+pub(crate) fn max_id_record(context: &str, id: i32) -> RawRecord {
+    let value = RegistryValue::DeleteSubject { version: 0, max_id: Some(id) };
+    RegistryKey::DeleteSubject(format!("{context}{RESERVED_NAME}")).with(&value)
+}
+
 /// The records that delete versions for good, but keep the highest id of their contexts.
 fn erasure(state: &RegistryState, versions: &[&Stored]) -> Vec<RawRecord> {
     let highest = versions.iter().map(|one| (context_of(&one.subject), one.id));
     let highest: BTreeSet<_> = highest.filter(|(context, id)| state.max_id(context) == *id).collect();
-    let kept = highest.into_iter().map(|(context, id)| {
-        let value = RegistryValue::DeleteSubject { version: 0, max_id: Some(id) };
-        RegistryKey::DeleteSubject(format!("{context}{RESERVED_NAME}")).with(&value)
-    });
+    let kept = highest.into_iter().map(|(context, id)| max_id_record(context, id));
     let keys = versions.iter().rev().map(|one| RegistryKey::Schema(one.subject.to_string(), one.version));
     kept.chain(keys.flat_map(|key| state.tombstones(key))).collect()
 }

@@ -17,7 +17,7 @@ use tokio::time::Instant;
 use crate::errors;
 use crate::record::RawRecord;
 use crate::scope::RegistrySettings;
-use crate::state::RegistryState;
+use crate::state::{IdGap, RegistryState};
 use crate::topic_client::{ClientMaker, REQUEST_TIMEOUT, TopicClient};
 use ottla_base::env::{Env, spawn_vital};
 use ottla_base::error::ErrorCode;
@@ -26,7 +26,8 @@ use ottla_base::sabotage;
 use ottla_client::{ClientError, KafkaClient, Visible};
 use ottla_config::{Config, TopicSettings};
 use ottla_image::{ClusterImage, ResourceKind};
-use ottla_metadata::{Failback, MirroredTopic};
+use ottla_metadata::tier::TierStanding;
+use ottla_metadata::{EPOCH_STRIDE, Failback, MirroredTopic, recovered_ms};
 use ottla_records::{BatchHeader, records};
 use ottla_web::WebError;
 
@@ -133,6 +134,14 @@ impl TopicFollower {
         self.parts.env.timeout(timeout, reached).await.flatten()
     }
 
+    /// Waits for the end of an adoption, so that no version number is given out that the bucket has.
+    pub(crate) async fn adopted(&self, timeout: Duration) -> Result<(), WebError> {
+        let mut images = self.parts.images.clone();
+        let ended = async { while self.awaits_adoption() && images.changed().await.is_ok() {} };
+        let pending = || errors::timed_out("the cluster was restored, and has not yet read the schemas in its bucket");
+        self.parts.env.timeout(timeout, ended).await.ok_or_else(pending)
+    }
+
     pub(crate) fn image(&self) -> Arc<ClusterImage> {
         Arc::clone(&self.parts.images.borrow())
     }
@@ -152,8 +161,33 @@ impl TopicFollower {
         note.is_some_and(|note| note.is_closed() && !note.is_stopping())
     }
 
+    /// The IDs to skip after a failover or a recovery.
+    pub(crate) fn id_gap(&self) -> Option<IdGap> {
+        // The other cluster may have made a jump of its own from the same ID, in another epoch.
+        let after_failover =
+            self.failover_epoch().map(|epoch| IdGap { before_epoch: epoch, extra: epoch % 1000 * 1000 });
+        after_failover.into_iter().chain(self.gap_after_recovery()).max_by_key(|gap| gap.before_epoch)
+    }
+
+    /// A recovery raises the topic's leader epoch by more than elections ever do. Two recoveries of one backup skip
+    /// different numbers of IDs.
+    fn gap_after_recovery(&self) -> Option<IdGap> {
+        let image = self.image();
+        let extra = recovered_ms(&image)?.rem_euclid(1_000_000) as i32;
+        let partition = image.topics.by_name(&self.topic).and_then(|topic| topic.partition(0));
+        let before_epoch = partition.map_or(0, |partition| (partition.leader_epoch - EPOCH_STRIDE / 2).max(0));
+        Some(IdGap { before_epoch, extra })
+    }
+
+    /// True while the cluster's bucket may hold schemas that the topic lacks.
+    fn awaits_adoption(&self) -> bool {
+        let standing = TierStanding::of(&self.image());
+        let went_back = matches!(standing, TierStanding::Recovered(_) | TierStanding::Rebuilding(true));
+        went_back && self.parts.config.load().has_tier()
+    }
+
     /// The first epoch after the stop of the topic's mirror, if records of another cluster may have been left behind.
-    pub(crate) fn failover_epoch(&self) -> Option<LeaderEpoch> {
+    fn failover_epoch(&self) -> Option<LeaderEpoch> {
         let image = self.image();
         let topic = image.topics.by_name(&self.topic)?;
         let note =
@@ -286,7 +320,7 @@ impl TopicFollower {
         if is_small { replay() } else { self.parts.env.blocking(replay).await }
     }
 
-    fn replay(&self, state: &mut RegistryState, header: &BatchHeader, batch: &Bytes) {
+    pub(crate) fn replay(&self, state: &mut RegistryState, header: &BatchHeader, batch: &Bytes) {
         state.epoch = header.leader_epoch;
         let all = records(batch).inspect_err(|why| self.skip(header.base_offset, &why.to_string()));
         for record in all.unwrap_or_default() {

@@ -21,6 +21,7 @@
 //!
 //! Test suites in `compat-tests`: `registry`, `http-limits`, `public-api`.
 
+mod adoption;
 mod annotations;
 mod call;
 mod changes;

@@ -164,6 +164,12 @@ impl SchemaRegistry {
 
     /// Answers a request once its records are committed.
     pub(crate) async fn write<T: Send + 'static>(&self, decide: impl Decide<T>) -> Result<T, WebError> {
+        self.0.follower.adopted(self.0.timeout).await?;
+        self.write_adopted(decide).await
+    }
+
+    /// As [`SchemaRegistry::write`], without waiting for the end of an adoption.
+    pub(crate) async fn write_adopted<T: Send + 'static>(&self, decide: impl Decide<T>) -> Result<T, WebError> {
         let (cache, steps_max) = (Arc::clone(&self.0.cache), self.0.steps_max);
         self.0.writer.write(move || SchemaWorker::new(&cache, steps_max), self.0.timeout, decide).await
     }

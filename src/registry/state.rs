@@ -17,7 +17,23 @@ use crate::subject::{self, GLOBAL_CONTEXT, context_of};
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 use ottla_web::WebError;
 
-const FAILOVER_GAP: i32 = 100_000;
+/// The fewest IDs that an [`IdGap`] skips.
+const GAP_MIN: i32 = 100_000;
+
+/// Another cluster, or this one before a recovery, may have given out IDs that the topic lacks.
+#[derive(Clone, Copy)]
+pub(crate) struct IdGap {
+    /// It applies to a context whose highest ID was written before this leader epoch.
+    pub before_epoch: LeaderEpoch,
+    /// The IDs to skip beyond [`GAP_MIN`].
+    pub extra: i32,
+}
+
+impl IdGap {
+    pub(crate) fn size(self) -> i32 {
+        GAP_MIN + self.extra
+    }
+}
 
 /// A subject and a version.
 type Place = (Arc<str>, i32);
@@ -39,8 +55,8 @@ pub(crate) struct RegistryState {
     max_ids: OrdMap<Arc<str>, (i32, LeaderEpoch)>,
     /// That of the batch that is being replayed.
     pub epoch: LeaderEpoch,
-    /// Another cluster may have given out further IDs before this epoch. It is known only while writes are decided.
-    pub failover_epoch: Option<LeaderEpoch>,
+    /// It is known only while writes are decided.
+    pub id_gap: Option<IdGap>,
     contexts: OrdSet<String>,
     configs: OrdMap<String, Arc<ScopeConfig>>,
     modes: OrdMap<String, RegistryMode>,
@@ -74,7 +90,7 @@ impl RegistryState {
             referrers,
             max_ids,
             epoch: -1,
-            failover_epoch: None,
+            id_gap: None,
             contexts,
             configs,
             modes,
@@ -335,12 +351,16 @@ impl RegistryState {
         self.max_ids.get(context).map_or(0, |(id, _)| *id)
     }
 
-    /// The ID for a new schema. Clients cache IDs, so the first one after a failover leaves room for those that the
-    /// other cluster gave out and this one never got.
+    /// By context.
+    pub(crate) fn max_ids(&self) -> impl Iterator<Item = (&str, i32)> {
+        self.max_ids.iter().map(|(context, (id, _))| (&**context, *id))
+    }
+
+    /// The ID for a new schema. Clients cache IDs and records hold them, so the first one after a failover or a
+    /// recovery skips those that may have been lost.
     pub(crate) fn next_id(&self, context: &str) -> Option<i32> {
         let (id, epoch) = self.max_ids.get(context).copied().unwrap_or((0, -1));
-        // The other cluster may have made a jump of its own from the same ID, in another epoch.
-        let gap = self.failover_epoch.filter(|since| epoch < *since).map(|since| FAILOVER_GAP + since % 1000 * 1000);
+        let gap = self.id_gap.filter(|gap| epoch < gap.before_epoch).map(IdGap::size);
         id.checked_add(gap.unwrap_or(1))
     }
 

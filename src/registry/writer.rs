@@ -187,7 +187,8 @@ impl WriteRounds {
         let (now_ms, bytes_max): (WallMillis, _) =
             (self.follower.parts.env.wall_ms(), self.follower.topic_settings().max_message_bytes);
         let (mut working, mut batch, mut count) = (state.clone(), BatchBuilder::new(now_ms), 0);
-        (working.epoch, working.failover_epoch) = (i32::MAX, self.follower.failover_epoch());
+        working.epoch = i32::MAX;
+        working.id_gap = self.follower.id_gap();
         while count < writes.len() && batch.size_bytes() < ROUND_BYTES {
             for record in writes[count].decide(&working, &mut (self.worker)(), usize::try_from(bytes_max).unwrap_or(0))
             {

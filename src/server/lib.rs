@@ -213,14 +213,15 @@ impl Server {
             share_coordinator: ShareCoordinator::new(coordinated(internal_topics::SHARE_GROUP_STATE)),
         }));
         seen(&services);
-        Box::pin(tier::start(&services, bucket, &cluster_id)).await?;
+        let registry = web_services::registry(&services, &cluster_id);
+        tier::start(&services, bucket, &cluster_id, &registry);
         let mut follower = ImageFollower::new(&services, reconciler);
         follower.follow(&metadata.image()).await;
         let settings = follower.settings();
         spawn_vital(&env, "metadata follower", follower.run(metadata.watch()));
         start_partition_tasks(&services);
         let health = health(&services, disks.metadata, &addresses).await?;
-        let web = Box::pin(WebServices::bind(&services, &cluster_id, start.announce)).await?;
+        let web = Box::pin(WebServices::bind(&services, registry, &cluster_id, start.announce)).await?;
         let network = serve(&services, listeners, settings.clone());
         let (collector, metrics_address) = observe(&services, (&network, &web), health, start.announce).await?;
         let lifecycle = is_broker.then(|| Lifecycle::of(&services, settings).start());
@@ -328,6 +329,10 @@ pub fn start_durable<'a>(
 async fn until_leading(lifecycle: &LifecycleHandle, services: &Services) -> Result<(), String> {
     lifecycle.running().await?;
     services.reconciled().await;
+    // Such a start accepts an outdated key ring.
+    if services.config.load().broker().ottla_unclean_start_enable && services.partitions.key_ring().is_some() {
+        DiskCare(&services.partitions).inspect_all_logs();
+    }
     Ok(())
 }
 
@@ -496,6 +501,8 @@ async fn start_metadata(
     let bootstrap_features = supported.iter().filter(|feature| feature.initial > 0);
     let bootstrap_features: Vec<_> =
         bootstrap_features.map(|feature| (feature.name.to_owned(), feature.initial)).collect();
+    let quorum = quorum::settings_on(config, addresses, disk.id);
+    restored::recover(env, partitions, &disk.store, &quorum, config.has_role("broker")).await?;
     first_users::add(env, config, &disk.store, &bootstrap_features).await?;
     let topic_defaults = TopicDefaults {
         partitions: broker.num_partitions,
@@ -521,7 +528,7 @@ async fn start_metadata(
             previous_epoch,
             incarnation: Some(incarnation),
         },
-        quorum: quorum::settings_on(config, addresses, disk.id),
+        quorum,
         bootstrap_features,
         // What counts as in sync is the cluster's to say, not each broker's (KIP-966): Kafka writes it down as well.
         bootstrap_settings: SettingMap::from([(MIN_ISR.to_owned(), broker.min_insync_replicas.to_string())]),
@@ -574,6 +581,7 @@ fn capabilities(config: &Config, partitions: &Partitions) -> Vec<(String, (i16, 
     let mut declared = declarations(&provided.collect::<Vec<_>>(), &config.broker().ottla_registry_topic);
     let root_keys = partitions.key_ring().filter(|_| config.has_tier()).map(|ring| fingerprints(ring.root()));
     declared.extend(root_keys.iter().flatten().map(|fingerprint| root_key_declaration(fingerprint)));
+    declared.extend(ottla_metadata::tier_retention::declarations(config));
     declared
 }
 

@@ -1,19 +1,67 @@
-//! The start of a node of a cluster on directories that `ottla restore` has made.
+//! The start of a node on directories that `ottla restore` has made.
 //!
-//! Invariant: a copy of a dynamic voter does not start at another address, where it would take the voter's place.
+//! Invariants: the only voter of a cluster is recovered before its quorum starts, as by `ottla recover`. A copy of a
+//! dynamic voter does not start at another address, where it would take the voter's place.
 
-use ottla_metadata::{Metadata, QuorumSettings};
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::UNIX_EPOCH;
+
+use ottla_base::env::Env;
+use ottla_metadata::{
+    MetaStore, Metadata, QuorumSettings, Recovery, StoredMetadata, StoredPayload, recover_only_voter,
+};
 use ottla_partitions::Partitions;
-use ottla_storage::dirs::is_unrecovered_copy;
+use ottla_storage::dirs::{RESTORED, is_unrecovered_copy, note_recovered};
 
 const ADVICE: &str = "To use this node as a single-node cluster, first run `ottla recover --alone`. To recover the \
                       whole cluster instead, run `ottla recover` on one node, then run `ottla recover --rejoin` on the \
                       other nodes";
 
-/// True for a restored node that is the only voter, and therefore starts without `ottla recover`.
-pub(super) fn is_single_node_copy(partitions: &Partitions, metadata: &Metadata) -> bool {
-    let is_copy = partitions.log_dirs().paths().any(|(_, path)| is_unrecovered_copy(path));
-    is_copy && metadata.controllers().iter().map(|(node, _)| *node).eq([partitions.node()])
+/// Recovers a restored node that is the only voter, and therefore starts without `ottla recover`.
+pub(super) async fn recover(
+    env: &Env,
+    partitions: &Partitions,
+    store: &Arc<dyn MetaStore>,
+    quorum: &QuorumSettings,
+    is_broker: bool,
+) -> Result<(), String> {
+    let paths = partitions.log_dirs().paths().map(|(_, path)| path.to_owned());
+    let copies: Vec<PathBuf> = paths.filter(|path| is_unrecovered_copy(path)).collect();
+    if copies.is_empty() || !quorum.controller {
+        return Ok(());
+    }
+    let recovery = Recovery {
+        node: partitions.node(),
+        directories: partitions.log_dirs().paths().map(|(id, _)| id).filter(|_| is_broker).collect(),
+        kraft_version: 0,
+        is_alone: false,
+        id: env.random_uuid(),
+        now_ms: env.wall_ms(),
+    };
+    let store = Arc::clone(store);
+    let endpoints = quorum.endpoints.clone();
+    let recover = move || {
+        let is_due = |stored: &StoredMetadata| is_broker || !has_run_since_restore(stored, &copies[0]);
+        if recover_only_voter(&*store, recovery, endpoints, is_due)? {
+            copies.iter().try_for_each(|path| note_recovered(path))?;
+            tracing::info!("this node was restored from a backup, so its epochs and IDs were advanced");
+        }
+        Ok(())
+    };
+    env.blocking(recover).await.map_err(|error: std::io::Error| format!("cannot recover this restored node: {error}"))
+}
+
+/// A broker deletes the marker of a restore when it registers. A controller of an earlier version has left it in place.
+fn has_run_since_restore(stored: &StoredMetadata, directory: &Path) -> bool {
+    let restored = fs::metadata(directory.join(RESTORED)).and_then(|marker| marker.modified()).ok();
+    let Some(restored) = restored.and_then(|time| time.duration_since(UNIX_EPOCH).ok()) else { return false };
+    let is_later = |wall_ms: i64| u128::try_from(wall_ms).is_ok_and(|ms| ms > restored.as_millis());
+    stored
+        .entries
+        .iter()
+        .any(|entry| matches!(entry.payload, StoredPayload::Round { wall_ms, .. } if is_later(wall_ms)))
 }
 
 /// Refuses a copy that would disturb its cluster, and warns of one that needs it.

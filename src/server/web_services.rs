@@ -19,7 +19,7 @@ use ottla_registry::{RegistryParts, SchemaRegistry};
 use ottla_rest::{RestProxy, RestSettings};
 use ottla_web::WebListener;
 
-type LazyRegistry = LazyLock<SchemaRegistry, Box<dyn FnOnce() -> SchemaRegistry + Send>>;
+pub(super) type LazyRegistry = LazyLock<SchemaRegistry, Box<dyn FnOnce() -> SchemaRegistry + Send>>;
 
 pub(super) struct WebServices {
     registry: Arc<LazyRegistry>,
@@ -34,10 +34,11 @@ impl WebServices {
     /// Only a broker that `is_program` takes the console's default port: one inside another program asks for it.
     pub(super) async fn bind(
         services: &Arc<Services>,
+        registry: Arc<LazyRegistry>,
         cluster_id: &str,
         is_program: bool,
     ) -> Result<Arc<WebServices>, String> {
-        let (registry, config) = (registry(services, cluster_id), services.config.load_full());
+        let config = services.config.load_full();
         let (broker, later) = (config.broker(), later_settings(&config));
         let registry_listener = listener(services, "registry", &broker.ottla_registry_listener).await?;
         let proxy = listener(services, "rest", &broker.ottla_rest_listener).await?.map(|listener| {
@@ -133,7 +134,7 @@ impl WebServices {
 }
 
 /// The registry of this node, which Produce asks from now on.
-fn registry(services: &Arc<Services>, cluster_id: &str) -> Arc<LazyRegistry> {
+pub(super) fn registry(services: &Arc<Services>, cluster_id: &str) -> Arc<LazyRegistry> {
     let (running, here) = (Arc::downgrade(services), (Ipv4Addr::LOCALHOST, 0).into());
     let client =
         move |id: &str| Some(in_process_client(&running.upgrade()?, Principal::of_service("ottla-registry"), here, id));

@@ -58,6 +58,11 @@ pub fn is_unrecovered_copy(path: &Path) -> bool {
     fs::metadata(path.join(RESTORED)).is_ok_and(|mark| mark.len() == 0)
 }
 
+/// Notes that the restored directory at `path` has been recovered. The caller holds its lock.
+pub fn note_recovered(path: &Path) -> io::Result<()> {
+    if is_unrecovered_copy(path) { write_durably(path, RESTORED, b"recovered\n") } else { Ok(()) }
+}
+
 /// The cluster and node that a directory belongs to, and its id: Kafka's `meta.properties`.
 #[derive(Clone, PartialEq, Eq, Debug)]
 pub struct Identity {
@@ -158,7 +163,7 @@ impl LockedDir {
 
     /// Notes that a restored directory has been recovered.
     pub fn note_recovered(&self) -> io::Result<()> {
-        if is_unrecovered_copy(&self.path) { write_durably(&self.path, RESTORED, b"recovered\n") } else { Ok(()) }
+        note_recovered(&self.path)
     }
 
     /// Fails unless this process runs as the directory's owner: the broker could not use files written by another user.

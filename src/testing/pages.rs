@@ -42,6 +42,7 @@ fn generated_documents_are_current() {
     is_current("grafana/dashboard.json", &ottla_metrics::dashboard_json());
     has_current_table("operate/monitoring.md", &ottla_metrics::alerts_markdown());
     has_current_table("operate/monitoring.md", &ottla_metrics::panels_markdown());
+    has_current_table("operate/backup.md", &ottla_metadata::state_table::state_table_markdown());
     has_current_table("operate/troubleshooting.md", &ottla_metrics::conditions_markdown());
 }
 

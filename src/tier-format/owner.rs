@@ -22,12 +22,6 @@ impl Packs {
         Ok((generation, token.ok_or_else(|| TierError::Unreadable(format!("{name} is damaged")))?))
     }
 
-    /// True if the store shows that it keeps older versions of objects, judging by the claim of this generation.
-    pub async fn keeps_versions(&self, generation: i64) -> Result<bool, TierError> {
-        let name = name_of(generation);
-        self.bucket().has_versions(&name).await.map_err(|error| TierError::of(&name, error))
-    }
-
     /// Tries to create a generation. [`Packs::owner`] then says whose it is.
     pub async fn claim(&self, generation: i64, token: KafkaUuid) -> Result<(), TierError> {
         let name = name_of(generation);

@@ -7,6 +7,7 @@
 mod archive;
 mod catalog;
 mod chain;
+mod schemas;
 mod wanted;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -20,6 +21,7 @@ use chain::FoundRuns;
 use ottla_base::ids::{Offset, TopicIdPartition, WallMillis};
 use ottla_metadata::fields::FieldWriter;
 use ottla_metadata::jobs::with_archived;
+use ottla_metadata::state_table::RecoveryPath;
 use ottla_metadata::tier::{PackId, PackState, RemoteKind, TierNote, indexes_of};
 use ottla_metadata::{ClusterImage, ClusterRecord, ManifestChange};
 use ottla_tier_format::{RestorePointName, TierError};
@@ -67,7 +69,7 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
         submit(parts, catalog::records((&own, newer), &jobs, &config, extends, parts.partitions.node())).await?;
     }
     let (own, mut stored) = (parts.metadata.image(), BTreeMap::new());
-    parts.packs().visit(&mut |id, bytes| _ = stored.insert(id, bytes)).await?;
+    parts.scanned_packs().visit(&mut |id, bytes| _ = stored.insert(id, bytes)).await?;
     let indexed = indexed_packs(parts, newer.as_ref().unwrap_or(&own), scope).await?;
     let local = |id: TopicIdPartition| {
         let partition = parts.partitions.hosted(id).ok()?;
@@ -96,6 +98,10 @@ pub async fn adopt(parts: &TierParts, scope: AdoptionScope) -> Result<WallMillis
     let unknown = stored.iter().filter(|(id, _)| (scope.is_rebuild() || !is_known(**id)) && !foreign.contains(id));
     let needs_tables = extends || scope.is_rebuild() || wanted.lacks_packs(&sources);
     let found = read_tables(parts, unknown.filter(|_| needs_tables).map(|(id, bytes)| (*id, *bytes)).collect()).await?;
+    if extends {
+        schemas::adopt(parts, newer.as_ref().unwrap_or(&own), &found).await?;
+        tracing::info!("adopting the changes in the bucket. {}", RecoveryPath::Adoption.losses().unwrap_or_default());
+    }
     let missing = wanted.complete(&sources, &found);
     log_losses(&sources, &wanted, &missing);
     let (groups, job) =
@@ -202,8 +208,9 @@ async fn indexed_packs(
 /// The runs in these packs, each of which has so many bytes. A damaged one has none.
 async fn read_tables(parts: &TierParts, packs: Vec<(PackId, u64)>) -> Result<FoundRuns, TierError> {
     let (count, mut found) = (packs.len(), FoundRuns::default());
+    let scanned = parts.scanned_packs();
     let mut tables =
-        stream::iter(packs).map(|(id, bytes)| parts.packs().table(id, bytes)).buffered(TABLES_AT_ONCE).enumerate();
+        stream::iter(packs).map(|(id, bytes)| scanned.table(id, bytes)).buffered(TABLES_AT_ONCE).enumerate();
     while let Some((done, table)) = tables.next().await {
         match table {
             Err(failure @ TierError::Unavailable(_)) => return Err(failure),

@@ -21,7 +21,8 @@ use crate::tier_parts::{TierParts, has_indexes};
 use ottla_base::ids::{Offset, TopicId, TopicIdPartition, WallMillis};
 use ottla_config::{TopicSettings, later_settings};
 use ottla_metadata::tier::{FirstRun, IndexSummary, MISSING_PACK, PackId, RemoteKind, indexes_of, topic_bit};
-use ottla_metadata::{ClusterImage, LogChange, ManifestChange, TierChange};
+use ottla_metadata::tier_retention::{RetentionLimit, TieredRetention};
+use ottla_metadata::{ClusterImage, LogChange, ManifestChange, ResourceKind, TierChange};
 use ottla_tier_format::{IndexContents, PACK_BYTES, PackWriter, RunQuery, TierError};
 
 /// Runs are moved once the image has one part in this many more than it should.
@@ -240,6 +241,14 @@ impl<'a> SpanRetention<'a> {
             let note =
                 self.image.topics.by_id(id.topic).and_then(|it| ottla_metadata::MirroredTopic::of(self.image, it));
             settings.cleanup_policy.delete &= !note.is_some_and(|note| note.is_closed());
+            // While the cluster's default is unknown, only a broker with a replica applies its own.
+            let own = self.image.topics.by_id(id.topic).map(|it| self.image.settings.of(ResourceKind::Topic, &it.name));
+            let known = TieredRetention::of(self.image).apply(own.unwrap_or_default());
+            if self.parts.partitions.of_topic(id.topic).is_empty() {
+                let is_known = |limit: RetentionLimit| known.contains_key(limit.topic_key());
+                settings.retention_ms = if is_known(RetentionLimit::Time) { settings.retention_ms } else { -1 };
+                settings.retention_bytes = if is_known(RetentionLimit::Size) { settings.retention_bytes } else { -1 };
+            }
             (id.topic, settings)
         });
         let bytes_kept = u64::try_from(settings.retention_bytes).ok().filter(|_| self.knows_bytes);

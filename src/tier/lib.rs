@@ -46,7 +46,7 @@ use tokio::sync::watch;
 
 use ottla_base::env::{BoxFuture, Env};
 use ottla_metadata::ClusterImage;
-pub use tier_parts::{TierFindings, TierParts};
+pub use tier_parts::{SchemaImport, TierFindings, TierParts};
 
 const PAUSE_AFTER_PANIC: Duration = Duration::from_secs(5);
 

@@ -5,9 +5,10 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use arc_swap::ArcSwap;
+use bytes::Bytes;
 use parking_lot::Mutex;
 
-use ottla_base::env::Env;
+use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ApiError;
 use ottla_base::ids::{BrokerId, TopicId, WallMillis};
 use ottla_base::version::LEVEL_TIER_INDEXES;
@@ -16,6 +17,7 @@ use ottla_metadata::gate::capabilities::Capability;
 use ottla_metadata::gate::levels::finalized_level;
 use ottla_metadata::maintenance_broker;
 use ottla_metadata::tier::{Pack, PackId};
+use ottla_metadata::tier_retention::TieredRetention;
 use ottla_metadata::{ClusterImage, ManifestChange, Metadata, ResourceKind, TierChange, change_manifest};
 use ottla_partitions::Partitions;
 use ottla_tier_format::{Packs, Tier, TierError, TierWork};
@@ -26,6 +28,9 @@ const DELAYS_PER_RETENTION: u32 = 6;
 /// The pause between rounds while a job is open.
 pub const JOB_PAUSE: Duration = Duration::from_secs(1);
 
+/// Gives the schema registry the schemas that it lacks from these batches of its topic. Returns how many there were.
+pub type SchemaImport = Arc<dyn Fn(Vec<Bytes>) -> BoxFuture<'static, Result<usize, String>> + Send + Sync>;
+
 /// The broker, as the tasks of its tier see it.
 #[derive(Clone)]
 pub struct TierParts {
@@ -34,6 +39,7 @@ pub struct TierParts {
     pub metadata: Metadata,
     pub partitions: Partitions,
     pub tier: Tier,
+    pub import_schemas: SchemaImport,
     /// Starts as the default.
     pub findings: Arc<Mutex<TierFindings>>,
 }
@@ -67,6 +73,11 @@ impl TierParts {
         self.tier.packs()
     }
 
+    /// The same objects, for a long scan that one failed request must not discard.
+    pub(crate) fn scanned_packs(&self) -> Packs {
+        self.packs().patient()
+    }
+
     /// True if `image` has this life of the broker, and so is no older than its start.
     pub(crate) fn is_registered(&self, image: &ClusterImage) -> bool {
         image.brokers.by_id(self.partitions.node()).is_some_and(|it| it.incarnation == self.metadata.incarnation())
@@ -93,7 +104,7 @@ impl TierParts {
     /// The settings of a topic; the defaults if it does not exist.
     pub(crate) fn settings_of(&self, image: &ClusterImage, topic: TopicId) -> TopicSettings {
         let own = image.topics.by_id(topic).map(|topic| image.settings.of(ResourceKind::Topic, &topic.name));
-        self.config.load().topic(&own.unwrap_or_default())
+        self.config.load().topic(&TieredRetention::of(image).apply(own.unwrap_or_default()))
     }
 
     /// The pause between rounds.

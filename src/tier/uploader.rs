@@ -86,7 +86,9 @@ impl Uploader {
         let is_owner = image.tier.owner.other.is_none();
         let (mut changes, mut jobs) =
             (hosted.iter().filter(|_| is_owner).filter_map(tiered).collect::<Vec<_>>(), Vec::new());
-        for partition in hosted.iter().filter(|_| copies) {
+        // Tiered records cannot be decoded without their schemas, so those do not wait for the next restore point.
+        let registry_topic = parts.config.load().broker().ottla_registry_topic.clone();
+        for partition in hosted.iter().filter(|it| copies || (drains && **it.topic() == *registry_topic)) {
             plan_copy(parts, &image, partition, &mut changes, &mut jobs);
         }
         if !changes.is_empty() && is_owner {

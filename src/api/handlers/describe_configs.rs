@@ -8,7 +8,7 @@ use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
 use kafka_protocol::messages::describe_configs_response::{DescribeConfigsResourceResult, DescribeConfigsResult};
 use kafka_protocol::messages::{DescribeConfigsRequest, DescribeConfigsResponse};
 
-use crate::config_views::{Detail, described, logger, resource};
+use crate::config_views::{Detail, describe_topic, described, logger, resource};
 use crate::context::Context;
 use crate::reply::Reply;
 use crate::translate::message;
@@ -77,7 +77,7 @@ fn describe(
             if image.topics.by_name(name).is_none() {
                 return Err(ErrorCode::UnknownTopicOrPartition.into());
             }
-            config.describe_topic(&image.settings.of(ResourceKind::Topic, name))
+            describe_topic(image, config, name)
         }
         resource::BROKER if name.is_empty() => config.describe_cluster(),
         resource::BROKER => {

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::controller::leader_epochs::EpochRaise;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::tier::{claim, refused};
+use crate::state_table::{RecoveryPath, StateKind};
 use ottla_base::error::ApiError;
 use ottla_base::ids::TopicIdPartition;
 use ottla_image::fields::FieldReader;
@@ -22,7 +23,7 @@ use ottla_image::tier::{
     indexes_of,
 };
 use ottla_image::tier_notes::{TierNote, TierStanding};
-use ottla_image::{ClusterImage, ClusterRecord, MetadataRecord, ResourceKind, replay_records};
+use ottla_image::{ClusterImage, ClusterRecord, MetadataRecord, replay_records};
 
 /// One round has at most about so many records that raise a leader epoch by one.
 const EPOCH_STEPS_MAX: usize = 100_000;
@@ -42,7 +43,7 @@ pub enum ManifestChange {
         after: TierOwner,
         standing: TierStanding,
     },
-    /// An encoded list of records that bring the manifest, its topics and the jobs up to date.
+    /// An encoded list of records that bring the state that an adoption carries over up to date.
     Adopt(Vec<u8>),
 }
 
@@ -166,11 +167,9 @@ fn adopted(image: &ClusterImage, bytes: &[u8]) -> Result<Vec<ClusterRecord>, Str
     }
     let records = FieldReader::new(bytes).list(RECORD_BYTES_MIN, ClusterRecord::decode).map_err(|it| it.to_string())?;
     let is_allowed = |record: &ClusterRecord| match record.base() {
-        Some(MetadataRecord::Tier(record)) => !matches!(record, TierRecord::Owner(_)),
-        Some(MetadataRecord::Config { kind, .. }) => *kind == ResourceKind::Topic,
-        Some(MetadataRecord::Order(change)) => matches!(change, JobChange::Given(_)),
-        Some(record) => matches!(record, MetadataRecord::Topic { .. } | MetadataRecord::Partition { .. }),
-        None => matches!(record, ClusterRecord::TierIndex(_)),
+        Some(MetadataRecord::Tier(TierRecord::Owner(_)) | MetadataRecord::RemoveTopic { .. }) => false,
+        Some(MetadataRecord::Order(change)) if !matches!(change, JobChange::Given(_)) => false,
+        _ => StateKind::of_cluster_record(record).is_carried(RecoveryPath::Adoption),
     };
     if records.iter().all(is_allowed) {
         Ok(records)

@@ -171,7 +171,9 @@ fn register(round: &mut Round, registration: Registration, clean: bool) -> Resul
         }
     };
     let epoch = broker.epoch;
+    let earlier = round.image().brokers.by_id(id).cloned();
     topic_encryption::around(round, |round| round.accept(vec![MetadataRecord::RegisterBroker(broker)]));
+    round.accept(crate::tier_retention::on_registration(round.image(), earlier.as_deref(), id));
     Ok(epoch)
 }
 

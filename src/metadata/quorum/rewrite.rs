@@ -13,7 +13,7 @@ use ottla_base::meta_store::MetaStore;
 use ottla_image::ClusterImage;
 
 /// All keys of a store lie between these.
-const ALL_KEYS: (&[u8], &[u8]) = (b"", b"\xff");
+pub(crate) const ALL_KEYS: (&[u8], &[u8]) = (b"", b"\xff");
 
 /// Replaces the log by a snapshot of `image` in which `voter` is the only voter.
 pub fn write_only_voter(store: &dyn MetaStore, image: &ClusterImage, voter: (VoterId, Member)) -> io::Result<()> {

@@ -10,6 +10,7 @@ use super::placement::ReplicaPlaces;
 use super::plan::RestorePlan;
 use ottla_admin::balancing::DRAIN_BROKERS;
 use ottla_base::ids::{BrokerId, TopicIdPartition};
+use ottla_metadata::state_table::StateKind;
 use ottla_metadata::tier::{RemoteKind, RemoteLog, TierNote, TierRecord, TierStanding};
 use ottla_metadata::{
     Broker, CORDONED_DIRS, ClusterImage, ClusterRecord, MetadataRecord, PartitionRegistration, Recovery, ResourceKind,
@@ -27,6 +28,8 @@ pub(super) fn restored_image(
     for record in before.records() {
         records.push(match record {
             MetadataRecord::ControllerClaim { .. } | MetadataRecord::RegisterBroker(_) => continue,
+            // The default of a broker that is gone may be the longest.
+            retention if StateKind::of_record(&retention) == StateKind::TieredRetention => retention,
             MetadataRecord::Config { kind, name, key, .. } if is_left_behind(kind, &name, &key, plan) => continue,
             MetadataRecord::Partition { topic, index, registration } => {
                 let replicas = places.replicas(&registration);

@@ -4,14 +4,12 @@
 //! a log, and no record is loaded that a job erases. One run is in memory at a time.
 
 use std::ops::ControlFlow;
-use std::time::Duration;
 
 use bytes::Bytes;
 
 use super::image::in_bucket;
 use super::journals::{JournalState, RestoredEnds};
 use crate::kafka::TransferProgress;
-use ottla_base::env::Env;
 use ottla_base::ids::{LeaderEpoch, Offset, ProducerId, TopicIdPartition, WallMillis};
 use ottla_metadata::jobs::{erasures_in_tier, newest_archived};
 use ottla_metadata::tier::{RemoteKind, RemoteLog, Run};
@@ -23,8 +21,6 @@ use ottla_storage::log::{FollowerBatches, FollowerRefused, PartitionLog};
 use ottla_storage::rewrite_progress::RewriteGoal;
 use ottla_tier_format::{Packs, RunHead, TierError};
 
-/// The pauses before a run is asked for again, in seconds.
-const RETRY_PAUSES_S: [u64; 4] = [1, 2, 5, 15];
 /// Records in one batch of corrections.
 const CORRECTIONS_MAX: usize = 1000;
 
@@ -35,7 +31,6 @@ const IF_REPLACED: &str = "If other nodes of the restored cluster are already ru
 
 /// The load of one replica.
 pub(super) struct LogLoad<'a> {
-    pub env: &'a Env,
     pub packs: &'a Packs,
     pub image: &'a ClusterImage,
     pub ends: &'a RestoredEnds,
@@ -101,14 +96,10 @@ impl LogLoad<'_> {
     }
 
     async fn fetch(&self, run: &Run) -> Result<(RunHead, Vec<Vec<Bytes>>), String> {
-        let mut pauses = RETRY_PAUSES_S.into_iter();
-        loop {
-            match (self.packs.whole(self.id, run).await, pauses.next()) {
-                (Err(TierError::Unavailable(_)), Some(pause_s)) => self.env.sleep(Duration::from_secs(pause_s)).await,
-                (Err(missing @ TierError::Missing(_)), _) => return Err(format!("{missing}. {IF_REPLACED}")),
-                (outcome, _) => return outcome.map_err(|error| error.to_string()),
-            }
-        }
+        self.packs.whole(self.id, run).await.map_err(|error| match error {
+            TierError::Missing(_) => format!("{error}. {IF_REPLACED}"),
+            _ => error.to_string(),
+        })
     }
 
     /// Only decided transactions reach the bucket, so one that no run calls aborted was committed.

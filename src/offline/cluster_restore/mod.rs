@@ -28,6 +28,7 @@ use ottla_base::timestamps::timestamp_text;
 use ottla_encryption::RootKeys;
 use ottla_metadata::ClusterImage;
 use ottla_metadata::tier::TierOwner;
+use ottla_metadata::tier_retention::keep_if_unknown;
 use ottla_tier_format::{Packs, RestorePoint, RestorePointName};
 use ottla_tier_store::Bucket;
 use plan::{OpenRestore, RestorePlan, id_list};
@@ -103,6 +104,9 @@ impl<'a> ClusterRestore<'a> {
         let plan = plan.map_or_else(|| new_plan(transfer, choices, &image, owner, env.wall_ms()), Ok)?;
         check_node(transfer, &plan, &image)?;
         let image = restored_image(&image, &plan, transfer.config.voters().is_empty().into())?;
+        let retention = Vec::from_iter(keep_if_unknown(&image, transfer.config));
+        let image = ClusterImage { index: image.index, ..image.replay(&retention) };
+        let packs = packs.patient();
         Ok(ClusterRestore { env, transfer, choices, packs, plan, unstored, written_ms, image })
     }
 

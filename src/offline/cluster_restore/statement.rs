@@ -7,9 +7,11 @@ use serde::Serialize;
 use super::image::in_bucket;
 use super::plan::RestorePlan;
 use ottla_base::ids::{BrokerId, Offset, TopicIdPartition, WallMillis, internal_topics};
-use ottla_base::phrases::{byte_size, counted, printable};
+use ottla_base::phrases::{byte_size, counted, printable, time_span};
 use ottla_base::timestamps::timestamp_text;
+use ottla_metadata::state_table::RecoveryPath;
 use ottla_metadata::tier::{RemoteKind, indexes_of};
+use ottla_metadata::tier_retention::{RetentionLimit, TieredRetention};
 use ottla_metadata::{ClusterImage, Topic};
 
 /// The partitions of a topic whose offsets the text names.
@@ -22,7 +24,7 @@ Missing:
   erasures made after the restore point
   passwords and private keys in dynamic broker settings and in mirrors, if the cluster had no root key
 After the restore:
-  Run the missing erasures again.
+  Run the missing erasures again, and revoke any access that was revoked after the restore point.
   Restart transactional producers, because the restore ends all open transactions.
   Each partition ends at a different point in time, so parts of committed transactions may be missing.
   New records reuse the offsets of the missing records.
@@ -39,6 +41,8 @@ pub struct RestoreStatement {
     acls: usize,
     scram_credentials: usize,
     orders: usize,
+    /// What tiered topics inherit; `None` if the new configuration files decide.
+    default_retention_ms: Option<i64>,
     topics: Vec<StatedTopic>,
 }
 
@@ -68,6 +72,7 @@ impl RestoreStatement {
             acls: image.acls.iter().count(),
             scram_credentials: image.scram_credentials.iter().count(),
             orders: image.orders.iter().count(),
+            default_retention_ms: TieredRetention::of(image).get(RetentionLimit::Time),
             topics: image.topics.iter().map(|topic| StatedTopic::of(image, topic)).collect(),
         }
     }
@@ -129,6 +134,11 @@ impl fmt::Display for RestoreStatement {
             writeln!(f, "These topics have no data in the bucket and are restored empty, at offset 0:")?;
             empty.iter().try_for_each(|topic| writeln!(f, "  {}", printable(&topic.name)))?;
         }
+        if let Some(retention_ms) = self.default_retention_ms {
+            let span = if retention_ms < 0 { "unlimited".to_owned() } else { time_span(retention_ms) };
+            writeln!(f, "The default retention of tiered topics is {span}.")?;
+        }
+        RecoveryPath::RestoreCluster.losses().iter().try_for_each(|losses| writeln!(f, "{losses}"))?;
         f.write_str(MISSING)
     }
 }

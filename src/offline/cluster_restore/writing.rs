@@ -54,7 +54,7 @@ impl NodeWriting<'_> {
     }
 
     async fn load(&self, directories: &[DataDir], ring: Option<&KeyRing>) -> Result<(), String> {
-        let NodeWriting { env, transfer, packs, plan, image } = *self;
+        let NodeWriting { transfer, packs, plan, image, .. } = *self;
         let of = |name: &str| image.settings.of(ResourceKind::Broker, name);
         let config = transfer.config.with_dynamic(&of(""), &of(&transfer.node().to_string()));
         let settings = |topic: &Topic| image.settings.of(ResourceKind::Topic, &topic.name);
@@ -75,7 +75,7 @@ impl NodeWriting<'_> {
             let (target, load) =
                 directories.iter().zip(&mut loads).min_by_key(|it| *it.1).ok_or("log.dirs is empty")?;
             let segment_ms = config.topic(&settings(topic)).segment_ms;
-            let log = LogLoad { env, packs, image, ends, progress, target, topic, id, epoch, now_ms, segment_ms };
+            let log = LogLoad { packs, image, ends, progress, target, topic, id, epoch, now_ms, segment_ms };
             let bytes = log.run().await.map_err(|why| format!("{}-{}: {why}", topic.name, id.partition))?;
             *load += bytes.max(1 << 20);
         }

@@ -1,7 +1,8 @@
-//! What a cluster that went back in time learns from a newer restore point beside the manifest: erasures, tiered
-//! topics, and their settings. Pure.
+//! What a cluster that went back in time learns from a newer restore point beside the manifest: erasures, access
+//! control, tiered topics, and their settings. Pure.
 //!
-//! Invariant: of the two retention settings the longer one is kept. The newer may be the mistake that a restore undoes.
+//! Invariants: of the two retention settings the longer one is kept, because the newer may be the mistake that a restore
+//! undoes. A topic is adopted after its ACLs and its default retention.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -10,13 +11,11 @@ use ottla_base::ids::BrokerId;
 use ottla_config::Config;
 use ottla_metadata::jobs::{Jobs, is_summary};
 use ottla_metadata::tier::RemoteKind;
+use ottla_metadata::tier_retention::{RetentionLimit, TieredRetention, is_shorter};
 use ottla_metadata::{
-    ClusterImage, ClusterRecord, Job, JobChange, JobKind, MetadataRecord, PartitionRegistration, ResourceKind, Topic,
-    directory,
+    ClusterImage, ClusterRecord, EPOCH_STRIDE, Job, JobChange, JobKind, MetadataRecord, PartitionRegistration,
+    ResourceKind, Topic, adopted_access, directory,
 };
-
-/// Leader epochs continue so far above those of the restore point, which its cluster may have gone beyond.
-const EPOCH_STRIDE: i32 = 1_000_000;
 
 /// The records that bring `own` up to `newer`, in groups. Topics and settings are taken only if the cluster `extends`
 /// its logs to those of `newer`. `keeper` leads a partition none of whose brokers is active. `jobs` are those of
@@ -28,9 +27,22 @@ pub fn records(
     extends: bool,
     keeper: BrokerId,
 ) -> Vec<Vec<ClusterRecord>> {
-    let (mut groups, mut adopted) = (Vec::<Vec<MetadataRecord>>::new(), BTreeSet::new());
     let is_tiered = |topic: &&Arc<Topic>| newer.tier.of_topic(RemoteKind::Tiered, topic.id).next().is_some();
-    for topic in newer.topics.iter().filter(is_tiered).filter(|topic| extends && !own.topics.was_deleted(topic.id)) {
+    let tiered = || newer.topics.iter().filter(is_tiered).filter(|topic| extends && !own.topics.was_deleted(topic.id));
+    let mut groups: Vec<Vec<MetadataRecord>> = Vec::new();
+    let mut extended = own.clone();
+    if extends {
+        let new: Vec<&str> = tiered().map(|it| &*it.name).filter(|name| own.topics.by_name(name).is_none()).collect();
+        let access = adopted_access(own, newer, &new, config.broker().allow_everyone_if_no_acl_found);
+        log_access(&access);
+        groups.extend(access.into_iter().map(|record| vec![record]));
+        let retention = TieredRetention::of(newer).extend(own);
+        extended.absorb(&retention);
+        groups.push(retention);
+    }
+    let own = &extended;
+    let mut adopted = BTreeSet::new();
+    for topic in tiered() {
         match own.topics.by_name(&topic.name) {
             Some(other) if other.id != topic.id => {
                 tracing::warn!(topic = %topic.name, "a topic in tiered storage was not recovered, because its name is \
@@ -66,6 +78,21 @@ pub fn records(
         .collect()
 }
 
+fn log_access(records: &[MetadataRecord]) {
+    for record in records {
+        match record {
+            MetadataRecord::AccessControl { acl, exists } => {
+                tracing::info!(?acl, exists, "applying an ACL change from the latest restore point");
+            }
+            MetadataRecord::ScramCredential { user, credential, .. } => {
+                let exists = credential.is_some();
+                tracing::info!(?user, exists, "applying a SCRAM credential change from the latest restore point");
+            }
+            _ => {}
+        }
+    }
+}
+
 /// `known` is the number of the topic's partitions in `own`, if it is there.
 fn topic_records(
     own: &ClusterImage,
@@ -80,12 +107,10 @@ fn topic_records(
     let [old, new] = [own, newer].map(|image| image.settings.of(ResourceKind::Topic, &name));
     let removed = old.keys().filter(|key| !new.contains_key(*key));
     let changed = new.keys().filter(|key| old.get(*key) != new.get(*key)).chain(removed);
-    let [before, after] = [&old, &new].map(|settings| config.topic(settings));
-    // As unsigned numbers, no limit is the longest.
-    let is_shortened = |key: &str| match key {
-        "retention.ms" => after.retention_ms.cast_unsigned() < before.retention_ms.cast_unsigned(),
-        "retention.bytes" => after.retention_bytes.cast_unsigned() < before.retention_bytes.cast_unsigned(),
-        _ => false,
+    let [before, after] = [&old, &new].map(|settings| TieredRetention::of(own).apply(Arc::clone(settings)));
+    let is_shortened = |key: &str| {
+        let limit = RetentionLimit::ALL.into_iter().find(|limit| limit.topic_key() == key);
+        limit.is_some_and(|limit| is_shorter(limit.of_topic(config, &after), limit.of_topic(config, &before)))
     };
     let changed = changed.filter(|key| known.is_none() || !is_shortened(key));
     // Throttles name the brokers of a move that is not adopted.

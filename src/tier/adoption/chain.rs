@@ -55,6 +55,11 @@ impl FoundRuns {
         }
     }
 
+    /// The runs of a log, by their first offsets.
+    pub fn of_log(&self, id: TopicIdPartition) -> impl Iterator<Item = &Run> {
+        self.runs.range((id, 0)..=(id, Offset::MAX)).flat_map(|(_, runs)| runs)
+    }
+
     /// The first offset of the last runs of a log that follow each other without a gap.
     pub fn start_of(&self, id: TopicIdPartition) -> Option<Offset> {
         let (mut start, mut end) = (None, Offset::MIN);
