@@ -23,7 +23,8 @@ def backup(cluster: Deployment, chance: Random) -> str:
     eventually("unserved", lambda: compare_leaders(cluster))
     for node in chance.sample(cluster.nodes, len(cluster.nodes)):
         cluster.back_up(node, folders[node.number])
-    cluster.backup = Backup(folders, cluster.model.as_of(before), cluster.drained, cluster.delays.backed_up())
+    cluster.backup = Backup(folders, cluster.model.as_of(before), cluster.drained, cluster.delays.backed_up(),
+                            copy.deepcopy(cluster.side.estate.books))
     for folder in folders.values():
         cluster.verify(folder)
     return f"nodes {list(folders)}"
@@ -43,10 +44,18 @@ def restore(cluster: Deployment, _: Random) -> str | None:
         cluster.model.topics = copy.deepcopy(saved.topics)
         cluster.drained = saved.drained
         cluster.delays.restore(saved.delays, is_target_tiered=bool(cluster.tier))
-        newest = _recover_newest(cluster)
+        estate = cluster.side.estate
+        if cluster.tier:
+            # The tier has a record of all other changes.
+            estate.books.is_protected = saved.state.is_protected
+        else:
+            estate.books = copy.deepcopy(saved.state)
+        if cluster.is_single:
+            cluster.start()
+        effect = "the only node" if cluster.is_single else f"recovered on node {_recover_newest(cluster).number}"
         eventually("unhealthy", cluster.require_healthy)
         eventually("unserved", lambda: compare_leaders(cluster))
-    return f"recovered on node {newest.number}"
+    return effect
 
 
 def restore_node(cluster: Deployment, node: Node, folder: Path) -> None:
@@ -74,7 +83,7 @@ def restore_topic(cluster: Deployment, chance: Random) -> str | None:
 
 def recover(cluster: Deployment, chance: Random) -> str:
     """Recovers the quorum while the clients run. All replicas were in sync, so no record may be lost."""
-    if chance.random() < 0.5:
+    if chance.random() < 0.5 or cluster.is_single:
         for node in cluster.voting:
             node.kill()
         return f"on node {_recover_newest(cluster).number}; the others rejoin"

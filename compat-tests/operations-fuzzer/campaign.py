@@ -19,9 +19,8 @@ REPLAY = "compat-tests/operations-fuzzer/fuzz.py"
 
 def unmet_needs() -> set[Need]:
     is_met = {Need.COMPILER: shutil.which("cc"), Need.VOLUMES: os.geteuid() == 0,
-              Need.PREVIOUS_RELEASE: os.environ.get("OTTLA_PREVIOUS_BIN"), Need.TIER: True,
-              Need.SECOND_CLUSTER: True, Need.DELAYS: True}
-    return {need for need in Need if not is_met[need]}
+              Need.PREVIOUS_RELEASE: os.environ.get("OTTLA_PREVIOUS_BIN")}
+    return {need for need, found in is_met.items() if not found}
 
 
 def choose_actions(only: list[str], exclude: list[str], unmet: set[Need]) -> list[str]:

@@ -2,7 +2,7 @@
 
 import time
 
-from deployment import Deployment
+from deployment import Deployment, Need
 from failures import LIMIT_S, POLL_S, NotYet, Violation, eventually, require
 from reader import Log
 from workload import CONSUMER_GROUP, TRANSACTION_GROUP
@@ -23,6 +23,9 @@ def check_all(cluster: Deployment) -> None:
     if tier := cluster.tier:
         eventually("unserved", lambda: compare_tiered(cluster))
         eventually("erased-record", lambda: tier.search(*cluster.all_directories()))
+    for side in cluster.sides if Need.STATE in cluster.needs else ():
+        side.reader.switch_node()
+        side.estate.check(is_live=side is cluster.live)
     check_no_alarm(cluster)
 
 
@@ -74,7 +77,8 @@ def compare_leaders(cluster: Deployment) -> None:
 def compare_replicas(cluster: Deployment) -> None:
     for topic, index, partition in cluster.model.partitions():
         placement = cluster.reader.placement(topic, index)
-        require(len(placement.isr) == len(placement.replicas) == 3, f"{partition.name} has {placement}")
+        is_complete = len(placement.isr) == len(placement.replicas) == len(cluster.voting)
+        require(is_complete, f"{partition.name} has {placement}")
         for node in placement.replicas:
             if node != placement.leader:
                 compare_replica(cluster, node, topic, index)

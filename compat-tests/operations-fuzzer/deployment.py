@@ -20,7 +20,9 @@ from harness.volume import Volume
 from layout import Layout
 from model import PARTITIONS, Model, Topics
 from reader import TIMEOUT_S, Reader
-from tier_books import TIER_TOPICS, TierBooks
+from side import Side
+from state_books import TYPED, StateBooks, secure
+from tier_books import TIER_TOPICS, TIERED, TierBooks
 from workload import Workload
 
 EVENTS, STATE = "events", "state"
@@ -51,6 +53,10 @@ SETTINGS = {
     "ottla.disk.stall.timeout.ms": "3000",
     "ottla.scrub.interval.ms": "1000",
 }
+UNREPLICATED = dict.fromkeys(["default.replication.factor", "min.insync.replicas", "offsets.topic.replication.factor",
+                              "transaction.state.log.replication.factor", "transaction.state.log.min.isr"], "1")
+# The first nodes have this setting, and `TYPED` inherits it. Later nodes may lack it.
+LONG_RETENTION = "log.retention.hours"
 MIRROR_SETTINGS = {"mirror.metadata.refresh.interval.ms": "200", "ottla.mirror.stop.quiet.ms": "200"}
 
 
@@ -61,7 +67,9 @@ class Need(Enum):
     VOLUMES = "root, to mount small volumes"
     PREVIOUS_RELEASE = "OTTLA_PREVIOUS_BIN"
     TIER = "a folder as the tier, and a root key"
-    SECOND_CLUSTER = "a second cluster of three nodes"
+    SECOND_CLUSTER = "a second cluster"
+    STATE = "an authorizer and a registry"
+    SINGLE_NODE = "a cluster of one node"
     DELAYS = "a delay topic"
 
 
@@ -71,15 +79,19 @@ class Backup:
     topics: Topics
     drained: int | None
     delays: DelayBooks
+    state: StateBooks
 
 
 class Deployment(Cluster):
-    """Three nodes that are brokers and voters. The layout or the first drain adds `spare`, which is only a broker."""
+    """One or three nodes that are brokers and voters. The layout or a drain adds `spare`, which is only a broker."""
 
     def __init__(self, work: Path, needs: set[Need], previous_binary: str | None, layout: Layout) -> None:
         self.tier = TierBooks(work / "bucket", work / "root.key") if Need.TIER in needs else None
-        settings = {**SETTINGS, **(MIRROR_SETTINGS if Need.SECOND_CLUSTER in needs else {})}
-        super().__init__(work, 3, {**settings, **(self.tier.settings() if self.tier else {})}, brokers=1)
+        self.is_single = Need.SINGLE_NODE in needs
+        self.settings = {**SETTINGS, **(MIRROR_SETTINGS if Need.SECOND_CLUSTER in needs else {}),
+                         **(UNREPLICATED if self.is_single else {})}
+        tier_settings = self.tier.settings() if self.tier else {}
+        super().__init__(work, 1 if self.is_single else 3, {**self.settings, **tier_settings}, brokers=1)
         self.work = work
         self.needs = needs
         self.layout = layout
@@ -92,6 +104,10 @@ class Deployment(Cluster):
         self.volumes: dict[int, Volume] = {}
         self.backup: Backup | None = None
         self.drained: int | None = None
+        self.side = Side(self)
+        # With a second cluster, clients use only `live`.
+        self.sides = [self.side]
+        self.live = self.side
         # The state of `mirror_actions`.
         self.pair: object = None
         self.cleanup = ExitStack()
@@ -110,15 +126,26 @@ class Deployment(Cluster):
                 node.settings["ottla.read.verification.ms"] = "0"
             node.settings.update(self.layout.settings.get(node.number, {}))
             node.settings["log.dirs"] = ",".join(map(str, self.directories(node)))
+            if Need.STATE in self.needs:
+                secure(node)
+                if node is not self.spare or self.outdated():
+                    node.settings[LONG_RETENTION] = "8760"
             if Need.COMPILER in self.needs:
                 self.disks[node.number] = SickDisk(node)
         if self.tier:
             self.tier.bucket.mkdir()
             self.tier.root_key.write_text(os.urandom(32).hex())
         self.start()
+        if Need.STATE in self.needs:
+            # A cluster without any user is unhealthy. No action changes this one.
+            self.ottla("users", "set", "operator", "--password", "password")
         eventually("unhealthy", self.require_healthy)
         for topic, settings in TIER_TOPICS.items() if self.tier else ():
             self.ottla("topics", "create", topic, *(f"--config={name}={value}" for name, value in settings.items()))
+        if Need.STATE in self.needs:
+            # Only for a tiered topic do the nodes agree on a default.
+            own = {it: TIERED[it] for it in TIERED if it != "retention.ms"} if self.tier else {"retention.ms": "-1"}
+            self.ottla("topics", "create", TYPED, *(f"--config={name}={value}" for name, value in own.items()))
         for topic in TOPICS:
             self.create_topic(topic)
         self.workload.start()

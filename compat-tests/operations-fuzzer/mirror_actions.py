@@ -8,71 +8,21 @@ every acknowledged record is in the live cluster, in a saved file, or erased.
 
 import itertools
 import json
-import subprocess
+import re
 from collections.abc import Iterable
 from random import Random
 
 from confluent_kafka import Consumer, KafkaException, Producer, TopicPartition
 
-from deployment import MIRROR_SETTINGS, SETTINGS, Deployment
+from deployment import Deployment, Need
 from failures import LIMIT_S, NotYet, Violation, eventually, require
 from harness.cluster import Cluster
 from model import PARTITIONS
-from reader import Reader
+from side import GROUP, Contents, Side
+from state_books import secure
 from workload import SETTINGS as CLIENT
 
-PATTERN, GROUP, KEYS = "mirrored-.*", "mirrored-readers", 4
-# Key and value, by partition and offset.
-Contents = dict[tuple[int, int], tuple[bytes, bytes]]
-
-
-class Side:
-    """One of the clusters. Its mirror of the other one is called `other`."""
-
-    def __init__(self, cluster: Cluster) -> None:
-        self.cluster = cluster
-        self.reader = Reader(lambda: {node.number: node.bootstrap for node in cluster.nodes if node.process})
-        self.has_mirror = False
-
-    def attempt(self, *words: object, kill: Random | None = None) -> tuple[int, str]:
-        """Runs a command. With `kill`, a node may be killed and started while it runs."""
-        command = [self.cluster.target.program, *map(str, words), "--bootstrap-server", self.cluster.bootstrap]
-        with subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=subprocess.PIPE, stderr=subprocess.STDOUT,
-                              text=True) as process:
-            if kill and kill.random() < 0.4:
-                victim = kill.choice(self.cluster.nodes)
-                try:
-                    process.wait(kill.random() * 0.6)
-                except subprocess.TimeoutExpired:
-                    victim.kill()
-                    victim.start()
-            said = process.communicate(timeout=LIMIT_S)[0]
-        return process.returncode, said
-
-    def must(self, *words: object, kill: Random | None = None) -> None:
-        """Repeats a command until it succeeds, as an operator does after a node has failed."""
-        kills = iter([kill])
-
-        def run() -> None:
-            code, said = self.attempt(*words, kill=next(kills, None))
-            require(code == 0, f"{words}: exit code {code}: {said}")
-
-        eventually("command", run)
-
-    def order(self, *words: object, kill: Random | None = None) -> None:
-        self.must("cluster-mirrors", "--mirror", "other", *words, kill=kill)
-
-    def contents(self, topic: str) -> Contents:
-        def read() -> Contents:
-            leaders = [self.reader.placement(topic, index).leader for index in range(PARTITIONS)]
-            logs = [self.reader.read(leader, topic, index) for index, leader in enumerate(leaders)]
-            return {(index, offset): (it.key, it.value or b"")
-                    for index, log in enumerate(logs) for offset, it in log.records.items()}
-
-        return eventually("unserved", read)
-
-    def offsets(self, topic: str) -> list[int]:
-        return eventually("unserved", lambda: self.reader.committed(GROUP, topic))
+PATTERN, KEYS = "mirrored-.*", 4
 
 
 class Pair:
@@ -80,10 +30,13 @@ class Pair:
 
     def __init__(self, first: Deployment) -> None:
         (first.work / "second").mkdir()
-        second = Cluster(first.work / "second", 3, {**SETTINGS, **MIRROR_SETTINGS})
+        second = Cluster(first.work / "second", len(first.voting), first.settings)
+        for node in second.nodes if Need.STATE in first.needs else ():
+            secure(node)
         first.cleanup.callback(second.kill)
         second.start()
-        self.work, self.live, self.other = first.work, Side(first), Side(second)
+        self.work, self.live, self.other = first.work, first.side, Side(second)
+        first.sides.append(self.other)
         self.books: dict[str, Contents] = {}
         self.serials = itertools.count()
         self.stopped: set[str] = set()
@@ -129,6 +82,28 @@ class Pair:
         if ends:
             eventually("unserved", commit)
         consumer.close()
+
+    def stop(self, *words: object, kill: Random | None = None) -> None:
+        """Cuts over. As the manual says, the operator removes each difference in access that the command names."""
+        kills = iter([kill])
+
+        def run() -> None:
+            command = ("cluster-mirrors", "--mirror", "other", *words, "--timeout", "4s")
+            code, said = self.other.attempt(*command, kill=next(kills, None))
+            if code != 0:
+                self._remove_differences(said)
+            require(code == 0, f"{words}: exit code {code}: {said}")
+
+        eventually("command", run)
+
+    def _remove_differences(self, said: str) -> None:
+        for side in (side for side in (self.live, self.other) if side.reader.addresses()):
+            for user in set(re.findall(r"\b(alice|bob|root)\b", said)):
+                side.delete_user(user)
+            for principal in set(re.findall(r"User:reader-\d+", said)):
+                side.delete_grant(principal)
+        if "deletion protection" in said:
+            self.other.protect()
 
     def require_equal(self, topics: Iterable[str]) -> None:
         """Right after a stop, without waiting for the copy."""
@@ -177,7 +152,7 @@ def stop_one(cluster: Deployment, chance: Random) -> str | None:
         return None
     pair.write(pair.running(), chance)
     topic = chance.choice(pair.running())
-    pair.other.order("--stop", "--topics", topic, "--timeout", "30s", kill=chance)
+    pair.stop("--stop", "--topics", topic, kill=chance)
     pair.stopped.add(topic)
     pair.paused.discard(topic)
     pair.require_equal([topic])
@@ -187,14 +162,14 @@ def stop_one(cluster: Deployment, chance: Random) -> str | None:
 def retry(cluster: Deployment, chance: Random) -> str | None:
     """The application of a stopped topic goes back to the source, and the topic is copied a second time."""
     pair = pair_of(cluster, chance)
-    return _copy_again(pair, chance) if pair.stopped else None
+    return copy_again(pair, chance) if pair.stopped else None
 
 
 def fail_over(cluster: Deployment, chance: Random, *, may_force: bool = True) -> str:
     """By a stop of everything, or by force while the source is dead. The next action on the mirror fails back."""
     pair = pair_of(cluster, chance)
     if pair.stopped:
-        _copy_again(pair, chance)
+        copy_again(pair, chance)
     if chance.random() < 0.5:
         pair.other.order("--pause", "--topics", chance.choice(pair.running()))
     pair.write(pair.books, chance)
@@ -208,10 +183,12 @@ def fail_over(cluster: Deployment, chance: Random, *, may_force: bool = True) ->
                 raise Violation("stop-lost-data", f"the copy of {topic} has records that its source never had")
         pair.live.cluster.start_missing()
     else:
-        pair.other.order("--stop", "--timeout", "30s", kill=chance)
+        pair.stop("--stop", kill=chance)
         pair.require_equal(pair.books)
     pair.stale = before - {value for book in pair.books.values() for _, value in book.values()}
+    pair.other.estate.books.take_over(pair.live.estate.books, is_complete=not is_forced)
     pair.live, pair.other, pair.paused = pair.other, pair.live, set()
+    cluster.live = pair.live
     pair.write(pair.books, chance)
     return f"{'by force' if is_forced else 'with all records'}; {len(pair.stale)} records stay behind"
 
@@ -231,10 +208,11 @@ def _add_topics(pair: Pair, count: int, chance: Random) -> None:
         pair.other.order("--start", "--topics", PATTERN if len(pair.books) == 1 else topic)
 
 
-def _copy_again(pair: Pair, chance: Random) -> str:
+def copy_again(pair: Pair, chance: Random) -> str:
     topics, pair.stopped, pair.paused = sorted(pair.stopped), set(), set()
     pair.write(topics, chance)
     deleted_first = chance.random() < 0.5
+    pair.other.unprotect()
     for topic in topics if deleted_first else ():
         pair.other.must("topics", "delete", topic, "--yes")
     code, said = pair.other.attempt("cluster-mirrors", "--mirror", "other", "--stop", "--timeout", "2s")
@@ -253,8 +231,7 @@ def _fail_back(pair: Pair, chance: Random) -> None:
     erased: set[bytes] = set()
     if chance.random() < 0.5:
         topic, key = chance.choice(sorted(pair.books)), b"key-%d" % chance.randrange(KEYS)
-        receipt = pair.work / f"receipt-{next(pair.serials)}.json"
-        pair.live.must("erase", "--topic", topic, "--key", key.decode(), "--yes", "--receipt", receipt)
+        pair.live.erase(topic, key)
         erased = {value for of_key, value in pair.other.contents(topic).values() if of_key == key}
         pair.books[topic] = {at: record for at, record in pair.books[topic].items() if record[0] != key}
     pair.define()
@@ -274,8 +251,8 @@ def _fail_back(pair: Pair, chance: Random) -> None:
     if saved & erased:
         raise Violation("erased-record", f"the failback has saved {sorted(saved & erased)[:3]}")
     for topic, book in pair.books.items():
-        _await_copy(pair.other, topic, book)
+        await_copy(pair.other, topic, book, "failback-lost-data")
 
 
-def _await_copy(side: Side, topic: str, book: Contents) -> None:
-    eventually("failback-lost-data", lambda: require(side.contents(topic) == book, f"the copy of {topic} differs"))
+def await_copy(side: Side, topic: str, book: Contents, kind: str) -> None:
+    eventually(kind, lambda: require(side.contents(topic) == book, f"the copy of {topic} differs"))

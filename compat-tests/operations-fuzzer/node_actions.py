@@ -11,18 +11,21 @@ from harness.cluster import Node
 
 def restart(cluster: Deployment, chance: Random) -> str:
     node = chance.choice(cluster.nodes)
-    _stop_when_safe(cluster, node)
-    await_service(cluster)
+    if cluster.is_single:
+        cluster.stop_node(node)
+    else:
+        _stop_when_safe(cluster, node)
+        await_service(cluster)
     _start_and_catch_up(cluster, node)
     return f"node {node.number}"
 
 
 def kill(cluster: Deployment, chance: Random) -> str:
     """Kills one node, which clients must survive, or several at once."""
-    nodes = chance.sample(cluster.nodes, chance.choice([1, 1, 2, len(cluster.nodes)]))
+    nodes = chance.sample(cluster.nodes, min(chance.choice([1, 1, 2, len(cluster.nodes)]), len(cluster.nodes)))
     for node in nodes:
         node.kill()
-    if len(nodes) == 1 and chance.random() < 0.7:
+    if len(nodes) == 1 < len(cluster.nodes) and chance.random() < 0.7:
         await_service(cluster)
     cluster.start_missing()
     return f"nodes {[node.number for node in nodes]}"

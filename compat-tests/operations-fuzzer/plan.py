@@ -13,8 +13,10 @@ LONG_RUN_SEEDS = 30
 UPGRADE_SHARE, UPGRADE_STEPS = 0.3, 3
 # One seed in so many has no tier and no encryption.
 PLAIN_SEEDS = 3
-# One seed in so many has a second cluster. It draws only from these groups, in which no cluster goes back in time.
-MIRROR_SEEDS, BESIDE_MIRRORS = 5, {"mirror", "nodes", "topics"}
+# One seed in so many has a second cluster. It draws only from these groups, whose restores know about the mirror.
+MIRROR_SEEDS, BESIDE_MIRRORS = 5, {"mirror", "nodes", "topics", "state"}
+# One seed in so many has clusters of one node.
+SINGLE_NODE_SEEDS = 4
 
 
 @dataclass(frozen=True)
@@ -47,7 +49,10 @@ def draw(seed: int, names: list[str], count: int = STEPS) -> list[Step]:
         if ready:
             drawn.append(chance.choices(ready, [action.weight for action in ready])[0].name)
 
-    if "layout" in names:
+    if "single-node" in names and seed % SINGLE_NODE_SEEDS == 0:
+        names = [name for name in names if not ACTIONS[name].replicated]
+        drawn.append("single-node")
+    elif "layout" in names:
         drawn.append("layout")
     if chance.random() < UPGRADE_SHARE and "upgrade" in names:
         for _ in range(UPGRADE_STEPS):

@@ -21,7 +21,7 @@ FIXED_SEEDS = [1, 2]
 COUNT = int(os.environ.get("OTTLA_FUZZ_SEEDS") or 0)
 SEEDS = list(range(SEED, SEED + COUNT)) or FIXED_SEEDS
 EXCLUDED = os.environ.get("OTTLA_FUZZ_EXCLUDE", "").split()
-ONLY_IN_LONG_RUNS = {Need.VOLUMES, Need.PREVIOUS_RELEASE, Need.TIER, Need.SECOND_CLUSTER, Need.DELAYS}
+ONLY_IN_LONG_RUNS = set(Need) - {Need.COMPILER}
 NAMES = choose_actions([], EXCLUDED, unmet_needs() | (set() if COUNT else ONLY_IN_LONG_RUNS))
 
 

@@ -11,7 +11,7 @@ from confluent_kafka import Producer
 
 from backup_actions import restore_node
 from checks import compare_leaders, compare_tiered
-from deployment import TOPICS, Deployment
+from deployment import LONG_RETENTION, TOPICS, Deployment
 from failures import LIMIT_S, NotYet, Violation, eventually, require
 from harness.cluster import Cluster
 from reader import Reader
@@ -60,7 +60,7 @@ def erase(cluster: Deployment, chance: Random) -> str:
     topic, key, books = chance.choice(list(TIER_TOPICS)), f"key-{chance.randrange(KEYS)}", books_of(cluster)
     _write(cluster, KEYS)
     _await_restorable(cluster)
-    cluster.ottla("erase", "--topic", topic, "--key", key, "--yes", "--receipt", cluster.work / "receipt.json")
+    cluster.side.erase(topic, key.encode())
     for offset, (of_key, value) in list(books.records[topic].items()):
         if of_key == key.encode():
             books.erased.add(value)
@@ -95,6 +95,7 @@ def side_copy(cluster: Deployment, chance: Random) -> str | None:
     (node,) = with_copy.nodes
     node.number, node.settings["node.id"] = voter.number, str(voter.number)
     node.settings["log.dirs"] = ",".join(map(str, cluster.directories(node)))
+    node.settings.pop("ottla.registry.listener", None)
     node.work.mkdir()
     restore_node(cluster, node, saved.folders[voter.number])
     cluster.ottla_on(node, "recover", "--alone", "--yes")
@@ -112,13 +113,14 @@ def side_copy(cluster: Deployment, chance: Random) -> str | None:
 
 
 def restore_cluster(cluster: Deployment, _: Random) -> str:
-    """All disks are lost. The topics under load are not tiered, and are recreated."""
+    """All disks and the default retention are lost. The topics under load are not tiered, and are recreated."""
     _await_restorable(cluster)
     with cluster.workload.stopped():
         cluster.kill()
         brokers = ",".join(str(node.number) for node in cluster.nodes)
         for node in cluster.nodes:
             cluster.delete_data(node)
+            node.settings.pop(LONG_RETENTION, None)
             cluster.ottla_on(node, "restore-cluster", "--yes", "--brokers", brokers)
         cluster.backup = cluster.drained = None
         cluster.delays.lose_untiered()
@@ -152,14 +154,18 @@ def _write(cluster: Deployment, count: int) -> None:
 
 
 def _await_restorable(cluster: Deployment) -> None:
+    await_ends(cluster, {topic: max(records, default=-1) + 1 for topic, records in books_of(cluster).records.items()})
+
+
+def await_ends(cluster: Deployment, wanted: dict[str, int]) -> None:
+    """Waits until `restore-cluster` would restore partition 0 of these topics up to these offsets."""
     def require_all() -> None:
         try:
             output = cluster.ottla_on(cluster.voting[0], "restore-cluster", "--dry-run", "--json")
         except Violation as failure:
             raise NotYet(str(failure)) from None
         ends = {topic["name"]: topic["partitions"][0]["end"] for topic in json.loads(output)["topics"]}
-        for topic, records in books_of(cluster).records.items():
-            end = ends.get(topic, -1)
-            require(end > max(records, default=-1), f"the restore point has {topic} up to offset {end}")
+        for topic, end in wanted.items():
+            require(ends.get(topic, -1) >= end, f"the restore point has {topic} up to offset {ends.get(topic)}")
 
     eventually("no-upload", require_all)

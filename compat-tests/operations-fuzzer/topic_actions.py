@@ -16,7 +16,7 @@ DELETE_RETENTION_MS = 1000
 def recreate_topic(cluster: Deployment, chance: Random) -> str:
     """Sometimes a node is down meanwhile, and returns with the replicas of the deleted topic."""
     topic = chance.choice(list(TOPICS))
-    absent = chance.choice(cluster.nodes) if chance.random() < 0.4 else None
+    absent = chance.choice(cluster.nodes) if chance.random() < 0.4 and not cluster.is_single else None
     with cluster.workload.stopped():
         if absent:
             cluster.stop_node(absent)
