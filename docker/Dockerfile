@@ -41,7 +41,7 @@ LABEL org.opencontainers.image.title=ottla org.opencontainers.image.licenses=Apa
 ENV PATH=/opt/kafka/bin:$PATH OTTLA_IN_CONTAINER=true
 # Kubernetes checks runAsNonRoot only against a number.
 USER 1000
-WORKDIR /opt/kafka
+WORKDIR /home/appuser
 # The schema registry and the REST proxy listen only if they are switched on.
 EXPOSE 9092 8081 8082 9404 9480
 VOLUME ["/etc/kafka/secrets", "/var/lib/kafka/data", "/mnt/shared/config"]

@@ -22,7 +22,7 @@ from network import DOMAIN, PodNetwork, resolv_conf
 DOCKER = Path(__file__).resolve().parents[3] / "docker"
 IMAGE_VARIABLES = {"PATH": "/opt/kafka/bin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin", "HOME": "/home/appuser",
                    "OTTLA_IN_CONTAINER": "true"}
-IMAGE_COMMAND, IMAGE_FOLDER, IMAGE_USER = ["/opt/kafka/docker/run"], "/opt/kafka", 1000
+IMAGE_COMMAND, IMAGE_FOLDER, IMAGE_USER = ["/opt/kafka/docker/run"], "/home/appuser", 1000
 MAKE_IMAGE = """
 mkdir -p "$1" && cd "$1"
 mkdir -p usr proc dev tmp etc/kafka etc/confluent opt/kafka home/appuser
