@@ -21,4 +21,7 @@ if [ -n "$daemon" ]; then
   nohup "$ottla" start --config "$settings" "$@" > "$logs/kafkaServer.out" 2>&1 < /dev/null &
   exit 0
 fi
-exec "$ottla" start --config "$settings" "$@"
+# Liveness probes search the process list for Kafka's JVM. On a host, Kafka's own stop script would match this name.
+name=$ottla
+[ "${OTTLA_IN_CONTAINER:-}" != true ] || name='ottla-replaces-java-kafka.Kafka'
+exec -a "$name" "$ottla" start --config "$settings" "$@"
