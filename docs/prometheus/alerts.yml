@@ -316,7 +316,7 @@ groups:
         labels:
           severity: warning
         annotations:
-          description: 'The mirror could not copy a topic, offset or ACL because of an error or a conflict on this cluster. The missing item blocks a planned cutover, and would be lost in a failover. Run `ottla cluster-mirrors --describe` to see which topics, offsets or ACLs were not copied, and how to fix each one. To skip one, exclude it with `--alter`.'
+          description: 'The mirror could not copy a topic, offset or ACL because of an error or a conflict on this cluster, or this cluster lacks a revocation or a deletion protection of the source. This blocks a planned cutover, and the missing item would be lost in a failover. Run `ottla cluster-mirrors --describe` to see which topics, offsets or ACLs were not copied, and how to fix each one. To skip one, exclude it with `--alter`.'
       - alert: OttlaStateLimited
         expr: 'max by (job) (ottla_health_condition{job=~"ottla.*",condition="state_limited"}) > 0'
         for: 5m

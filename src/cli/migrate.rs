@@ -127,7 +127,7 @@ struct CompareArgs {
     #[arg(long, conflicts_with = "groups")]
     no_groups: bool,
 
-    /// Do not compare ACLs. ACLs are also skipped if you use any of --topics, --groups, --no-groups or --after-stop
+    /// Do not compare ACLs and SCRAM users. They are also skipped with --topics, --groups, --no-groups or --after-stop
     #[arg(long)]
     no_acls: bool,
 

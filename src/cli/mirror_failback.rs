@@ -42,7 +42,9 @@ impl MirrorInvocation<'_> {
         let notices = mirror.sync.iter().flat_map(|sync| &sync.notices).filter(|it| it.area == "erasures");
         notices.for_each(|notice| self.say(words::notice(notice)));
         Box::pin(self.report_start(&topics, timeout)).await?;
-        match self.tell_of(&self.find().await?, MirrorTrouble::Failed) {
+        let mirror = self.find().await?;
+        words::unresolved(&mirror).for_each(|difference| self.say(difference));
+        match self.tell_of(&mirror, MirrorTrouble::Failed) {
             0 => Ok(()),
             failed => Err(format!("{} cannot be copied", counted(failed, "partition"))),
         }

@@ -296,8 +296,9 @@ pub const MIRROR_INCOMPLETE: Condition = Condition {
     text: "a mirror is missing a topic, group offset or ACL that exists on the source cluster",
     sessions_unlogged: 3,
     alert: ("OttlaMirrorIncomplete", "5m", "warning"),
-    cause: "The mirror could not copy a topic, offset or ACL because of an error or a conflict on this cluster. The \
-            missing item blocks a planned cutover, and would be lost in a failover",
+    cause: "The mirror could not copy a topic, offset or ACL because of an error or a conflict on this cluster, or \
+            this cluster lacks a revocation or a deletion protection of the source. This blocks a planned cutover, and \
+            the missing item would be lost in a failover",
     solution: "Run `ottla cluster-mirrors --describe` to see which topics, offsets or ACLs were not copied, and how to \
                fix each one. To skip one, exclude it with `--alter`",
 };

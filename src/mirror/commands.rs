@@ -6,7 +6,7 @@ use std::time::Duration;
 use crate::link::{MirrorLink, MirrorParts};
 use crate::settings::MirrorSettings;
 use crate::source::SourceView;
-use crate::syncing::{check_again, note_older_denials};
+use crate::syncing::{check_again, named, note_initial_state};
 use ottla_admin::mirrors::{FailbackPhase, MirrorAction, MirrorCommand, MirrorSource, MirrorState, TopicPatterns};
 use ottla_admin::standby::{TakenTopic, Takeover, TakeoverInquiry};
 use ottla_base::error::{ApiError, ErrorCode};
@@ -17,7 +17,7 @@ use ottla_metadata::{MirrorChange, MirrorDefinition, MirrorEdit, MirroredTopic, 
 
 /// Shorter than the timeout of the client that gives the command.
 const SOURCE_TIMEOUT: Duration = Duration::from_secs(15);
-const DENIALS_TIMEOUT: Duration = Duration::from_secs(5);
+const FIRST_NOTES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Returns the topics that the command concerns.
 pub async fn carry_out(
@@ -37,6 +37,7 @@ pub async fn carry_out(
         MirrorAction::Alter(source) => (define(parts, &mirror, source, false).await?, None),
         MirrorAction::Start(topics) => {
             let matching = at_source(parts, &mirror, &topics).await?;
+            check_not_stopped(parts, &mirror, &matching)?;
             forget_deleted(parts, &mirror, &matching).await?;
             (MirrorChange::Start(topics), Some(matching))
         }
@@ -62,7 +63,7 @@ pub async fn carry_out(
     let definition = MirrorDefinition::of(&parts.metadata.image(), &mirror).filter(|_| is_new);
     if let Some(link) = definition.and_then(|it| MirrorLink::new(parts, &mirror, &it, &Arc::default()).ok()) {
         // If this fails, the first round of syncing does it.
-        parts.env.timeout(DENIALS_TIMEOUT, note_older_denials(&link)).await;
+        parts.env.timeout(FIRST_NOTES_TIMEOUT, Box::pin(note_initial_state(&link))).await;
     }
     Ok(matching.unwrap_or_else(|| concerned.into_iter().map(|(topic, _)| topic).collect()))
 }
@@ -76,6 +77,21 @@ async fn define(
     let settings = MirrorSettings::read(&parts.env, &parts.config.load(), mirror, &source).map_err(invalid)?;
     let SourceView { cluster_id, .. } = look(parts, &settings, Some(&[])).await?;
     Ok(MirrorChange::Define { source, cluster_id, is_new })
+}
+
+/// A topic that was cut over is not copied again, and neither are the ACLs and users while such a topic exists.
+fn check_not_stopped(parts: &MirrorParts, mirror: &str, names: &[String]) -> Result<(), ApiError> {
+    let image = parts.metadata.image();
+    let is_stopped = |name: &&String| {
+        let note = image.topics.by_name(name).and_then(|topic| MirroredTopic::of(&image, topic));
+        note.is_some_and(|note| note.mirror == mirror && !note.is_closed())
+    };
+    named(names.iter().filter(is_stopped)).map_or(Ok(()), |topics| {
+        Err(invalid(format!(
+            "cannot start mirroring {topics}: a cutover cannot be undone. To mirror a topic again, first delete it in \
+             this cluster. To skip it, use --exclude"
+        )))
+    })
 }
 
 /// A start copies a topic again that was stopped and then deleted here.

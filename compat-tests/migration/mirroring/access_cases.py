@@ -48,6 +48,9 @@ def test_acls_and_quotas_follow(work: Path) -> None:
             theirs.ottla("acls", "remove", "--yes", "--principal", f"User:{user}", "--operation", "write",
                          "--topic", "orders")
         theirs.ottla("configs", "delete", "--user", "alice", "consumer_byte_rate")
+        mirror.begin_stop()
+        mirror.await_obstacle("principal=User:both")
+        mirror.define("--alter", "acls.exclude=TOPIC;orders;*;*;User:both")
         mirror.stop()
         assert _writers(target) == {"alice", "both", "own"}
         assert "alice" not in ours.ottla("configs", "--quotas", "--json")

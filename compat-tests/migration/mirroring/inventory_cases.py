@@ -153,7 +153,7 @@ def test_hosted_source(work: Path) -> None:
 
 
 def test_acls_after_the_last_stop(work: Path) -> None:
-    """The source no longer rules them. A denial that is older than the mirror, or is for one host, is no fence."""
+    """Differences are named, not copied. A denial that is older than the mirror, or is for one host, is no fence."""
     theirs, ours = site(work / "source", secured=True), site(work / "target", secured=True)
     with stage(work, theirs, ours) as (source, target, mirror):
         for topic in ("ledger", "orders"):
@@ -177,7 +177,11 @@ def test_acls_after_the_last_stop(work: Path) -> None:
         theirs.allow("later", "READ", "TOPIC", "later")
         source.create("later")
         until("the ACL of a later topic", lambda: _acls(target, "later"))
+        mirror.await_notice("principal=User:shop")
+        mirror.await_notice("principal=User:leaver")
+        mirror.define("--alter", "acls.exclude=*;*;*;*;User:(shop|leaver)")
         mirror.stop()
+        mirror.define("--alter")
         assert _acls(target, "shop") and not _acls(target, "leaver")
         # In a second attempt of everything, they follow again.
         for topic in ("ledger", "orders", "later"):

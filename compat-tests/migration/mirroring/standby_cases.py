@@ -541,6 +541,8 @@ def test_other_topic_after_an_abandoned_failback(work: Path) -> None:
         back.begin_stop("--topics", "other")
         back.await_obstacle("before the failover")
         ours.ottla(*revoke, "User:early")
+        back.await_obstacle("principal=User:stayer")
+        back.define("--alter", "acls.exclude=*;*;*;*;User:stayer")
         back.stop("--topics", "other")
         assert "stayer" in theirs.ottla("acls") and "early" not in theirs.ottla("acls") + theirs.ottla("users")
 

@@ -14,6 +14,7 @@ pub struct MigrationScope {
     pub topics: NameChoice,
     pub groups: NameChoice,
     pub acls: AclChoice,
+    pub users: NameChoice,
 }
 
 /// Names that match one expression of a list as a whole, and none of another.
@@ -42,6 +43,7 @@ impl MigrationScope {
             topics: NameChoice::new("topics", &list("topics.include"), &list("topics.exclude"))?,
             groups: NameChoice::new("groups", &list("groups.include"), &list("groups.exclude"))?,
             acls: AclChoice::new(&list("acls.include"), &list("acls.exclude"))?,
+            users: NameChoice::new("users", &list("users.include"), &list("users.exclude"))?,
         })
     }
 }

@@ -1,11 +1,14 @@
 //! Copies the ACLs and the quotas of the source.
 //!
-//! Invariant: the mirror changes and deletes only what it has made itself. It notes that in the metadata before it
-//! makes it. When its last topic is stopped, it hands all of that over: those ACLs never follow the source again.
+//! Invariants: the mirror changes and deletes only what it has made itself. It notes that in the metadata before it
+//! makes it. When its last topic is stopped, it hands all of that over. An ACL that both clusters had, and that the
+//! mirror may not change, blocks the cutover while only one of them has it.
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::notices::{Area, Notices};
+use super::notices::{Area, Notices, named};
+use super::origins;
+use super::user_history::SeenSalts;
 use crate::link::MirrorLink;
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_admin::standby::UserCredential;
@@ -17,6 +20,7 @@ use ottla_security::acl::{Acl, AclFilter, PatternType, ResourcePattern, Resource
 
 /// The ACLs that one request creates or deletes.
 const ACLS_AT_ONCE: usize = 1000;
+const EXCLUDE: &str = "use --alter to add it to acls.exclude";
 
 /// How the notes of each kind begin.
 const ACL: &str = "StandardAcl";
@@ -28,6 +32,8 @@ pub const HANDED_OVER: &str = "HandedOver ";
 const OLDER: &str = "Older ";
 /// Of the ACLs that both clusters have although the mirror has not created them.
 const SHARED: &str = "Shared ";
+/// Of the ACLs that only this cluster has, although the source had them or may have had them.
+pub const UNMATCHED: &str = "Unmatched ";
 /// Starts the notes of what the source had copied from this cluster, and this cluster had deleted before its failback.
 /// Such a note lasts while only the source has the ACL or user. The prefix alone records that they were looked for.
 pub const REVOKED: &str = "Revoked ";
@@ -38,8 +44,7 @@ pub const UNSHARED: &str = "Unshared ";
 
 /// Brings the notes up to date that no later round could make.
 pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), String> {
-    // The error shows when ACLs are copied.
-    let _ = note_older_denials(link).await;
+    note_initial_state(link).await?;
     let before = mirrored_copies(&link.parts.metadata.image(), &link.name);
     if before.iter().any(|note| note.starts_with(HANDED_OVER)) && is_second_attempt(link) {
         return take_back(link, local, Vec::new()).await;
@@ -60,6 +65,13 @@ pub async fn prepare(link: &MirrorLink, local: &KafkaClient) -> Result<(), Strin
     let shared = of_source.iter().filter(|acl| has.contains(acl)).map(Acl::to_string);
     let handed = own.into_iter().chain(shared).map(|it| format!("{HANDED_OVER}{it}"));
     note(link, "", Vec::from_iter(kept.into_iter().chain(handed)).into_iter()).await
+}
+
+/// Notes, once, what both clusters had before the mirror.
+pub async fn note_initial_state(link: &MirrorLink) -> Result<(), String> {
+    // The error shows when ACLs are copied.
+    let _ = note_older_denials(link).await;
+    origins::note_once(link).await
 }
 
 /// For a failback: what either cluster had copied from the other follows the source again, also its deletion. `copies`
@@ -99,17 +111,25 @@ pub async fn retain_revoked(
 }
 
 /// The notes of this cluster's users, and of its ACLs that are in the mirror's scope.
-async fn present(link: &MirrorLink, local: &KafkaClient) -> Result<BTreeSet<String>, String> {
-    let has = match local.describe_acls(&AclFilter::ALL).await {
-        Err(why) if why.code() == ErrorCode::SecurityDisabled => Vec::new(),
-        described => described?,
-    };
+pub async fn present(link: &MirrorLink, local: &KafkaClient) -> Result<BTreeSet<String>, String> {
+    let has = local_acls(local).await?;
     let acls = has.iter().filter(|acl| link.settings.acls.has(acl)).map(Acl::to_string);
     Ok(acls.chain(credentials_of(&link.parts.metadata.image()).map(|it| user_note(&it))).collect())
 }
 
-fn revoked(copies: &[String], present: &BTreeSet<String>) -> Vec<String> {
-    let deleted = copies.iter().map(|note| unmarked(note)).filter(|note| is_deleted(note, present));
+/// A cluster without an authorizer has none.
+pub async fn local_acls(local: &KafkaClient) -> Result<Vec<Acl>, String> {
+    match local.describe_acls(&AclFilter::ALL).await {
+        Err(why) if why.code() == ErrorCode::SecurityDisabled => Ok(Vec::new()),
+        described => Ok(described?),
+    }
+}
+
+/// The notes for those of the source's `copies` that are not `present` here.
+pub fn revoked(copies: &[String], present: &BTreeSet<String>) -> Vec<String> {
+    let compared = SeenSalts::read(copies);
+    let known = copies.iter().chain(compared.keys()).map(|note| unmarked(note));
+    let deleted = known.filter(|note| is_deleted(note, present));
     let looked_for = (!copies.is_empty()).then_some("");
     deleted.chain(looked_for).map(|note| format!("{REVOKED}{note}")).collect()
 }
@@ -118,8 +138,8 @@ fn is_deleted(note: &str, present: &BTreeSet<String>) -> bool {
     (note.starts_with(ACL) || note.starts_with(USER)) && !present.contains(note)
 }
 
-fn unmarked(note: &str) -> &str {
-    note.strip_prefix(HANDED_OVER).or(note.strip_prefix(SHARED)).unwrap_or(note)
+pub fn unmarked(note: &str) -> &str {
+    [HANDED_OVER, SHARED, UNMATCHED].iter().find_map(|mark| note.strip_prefix(mark)).unwrap_or(note)
 }
 
 /// True if all topics are copied from the beginning, so that nothing of an earlier stop is in use.
@@ -139,7 +159,7 @@ fn is_of_a_copy(note: &str) -> bool {
 }
 
 /// Notes, once, the denials of the source that look like a fence but are older than the mirror.
-pub async fn note_older_denials(link: &MirrorLink) -> Result<(), String> {
+async fn note_older_denials(link: &MirrorLink) -> Result<(), String> {
     if link.settings.acls.is_empty() || !made(link, OLDER).is_empty() {
         return Ok(());
     }
@@ -177,7 +197,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
         notices.leave_out(None, "the source does not support the ACL API, so no ACLs are copied");
         return Ok(());
     };
-    let (older, handed_over) = (made(link, OLDER), made(link, HANDED_OVER));
+    let handed_over = made(link, HANDED_OVER);
     let image = link.parts.metadata.image();
     let topics = MirroredTopic::existing(&image, &link.name).map(|(it, note)| (it.name.to_string(), note.is_closed()));
     let topics: BTreeMap<String, bool> = topics.collect();
@@ -189,19 +209,7 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     };
     let is_wanted = |acl: &&Acl| link.settings.acls.has(acl) && (!was_handed_over(acl) || is_of_a_mirror(acl));
     let mut wanted = Vec::from_iter(listed.iter().filter(is_wanted).cloned());
-    wanted.retain(|acl| {
-        let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
-        let fate = if is_older {
-            "copied, because it existed before the mirror was created. Only newer ACLs of this kind are treated as \
-             temporary blocks on producers during the cutover"
-        } else {
-            "not copied, because the mirror assumes that you added this ACL to stop producers for the cutover"
-        };
-        if may_be_fence(acl) {
-            notices.leave_out(Some(&acl.pattern.name), format!("the source's Deny Write ACL for User:* is {fate}"));
-        }
-        is_older || !may_be_fence(acl)
-    });
+    drop_fences(link, &mut wanted, notices);
     let has = match local.describe_acls(&AclFilter::ALL).await {
         Err(why) if why.code() == ErrorCode::SecurityDisabled && !wanted.is_empty() => {
             let count = wanted.len();
@@ -222,11 +230,22 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     let (revoked, new): (Vec<Acl>, Vec<Acl>) =
         wanted.difference(&has).filter(follows).cloned().partition(|acl| was_revoked.contains(&acl.to_string()));
     for acl in &revoked {
-        let why = format!("the source's {acl} is not copied back: this ACL was deleted here before the failover");
+        let why =
+            format!("the source's {acl} is not copied back: this ACL may have been deleted here before the failover");
         notices.fail(None, format!("{why}. Delete the ACL at the source, or recreate it here if you need it"));
     }
+    let is_compared = |acl: &&Acl| link.settings.acls.has(acl) && follows(acl);
+    let lacking = listed.iter().filter(|acl| !has.contains(acl) && !wanted.contains(acl) && !may_be_fence(acl));
+    if let Some(acls) = named(lacking.filter(is_compared)) {
+        let why = format!("the source still has {acls}, which this cluster deleted after a cutover");
+        notices.fail(None, format!("{why}. Delete the ACL at the source, recreate it here, or {EXCLUDE}"));
+    }
     let gone = has.difference(&wanted).filter(|acl| made.contains(&acl.to_string())).filter(follows);
-    let gone: Vec<AclFilter> = gone.map(AclFilter::exactly).collect();
+    let gone = BTreeSet::from_iter(gone);
+    let listed = BTreeSet::from_iter(&listed);
+    let surplus = has.iter().filter(|acl| !listed.contains(acl) && !gone.contains(acl)).collect();
+    report_unmatched(link, surplus, is_compared, notices).await?;
+    let gone: Vec<AclFilter> = gone.into_iter().map(AclFilter::exactly).collect();
     note(link, ACL, made.iter().cloned().chain(new.iter().map(Acl::to_string))).await?;
     for acls in new.chunks(ACLS_AT_ONCE) {
         local.create_acls(acls).await?;
@@ -240,8 +259,44 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     note(link, SHARED, shared.into_iter().map(|acl| format!("{SHARED}{acl}"))).await
 }
 
+fn drop_fences(link: &MirrorLink, wanted: &mut Vec<Acl>, notices: &mut Notices) {
+    let older = made(link, OLDER);
+    wanted.retain(|acl| {
+        let is_older = may_be_fence(acl) && older.contains(&format!("{OLDER}{acl}"));
+        let fate = if is_older {
+            "copied, because it existed before the mirror was created. Only newer ACLs of this kind are treated as \
+             temporary blocks on producers during the cutover"
+        } else {
+            "not copied, because the mirror assumes that you added this ACL to stop producers for the cutover"
+        };
+        if may_be_fence(acl) {
+            notices.leave_out(Some(&acl.pattern.name), format!("the source's Deny Write ACL for User:* is {fate}"));
+        }
+        is_older || !may_be_fence(acl)
+    });
+}
+
+/// Reports the ACLs of `surplus`, which only this cluster has and the mirror does not delete, that the source once had.
+/// They are noted even if they are excluded, so that a failback does not copy them back.
+async fn report_unmatched(
+    link: &MirrorLink,
+    mut surplus: Vec<&Acl>,
+    is_compared: impl Fn(&&Acl) -> bool,
+    notices: &mut Notices,
+) -> Result<(), String> {
+    let notes = mirrored_copies(&link.parts.metadata.image(), &link.name);
+    let known = BTreeSet::from_iter(notes.iter().map(|note| unmarked(note)));
+    surplus.retain(|acl| known.contains(acl.to_string().as_str()));
+    if let Some(acls) = named(surplus.iter().copied().filter(is_compared)) {
+        let why = format!("the source may have deleted {acls}, which this cluster still has");
+        notices.fail(None, format!("{why}. Delete the ACL in this cluster, or {EXCLUDE}"));
+    }
+    let unmatched = Vec::from_iter(surplus.iter().map(|acl| format!("{UNMATCHED}{acl}")));
+    note(link, UNMATCHED, unmatched.into_iter()).await
+}
+
 /// `None` if the source does not serve DescribeAcls.
-async fn source_acls(link: &MirrorLink) -> Result<Option<Vec<Acl>>, String> {
+pub async fn source_acls(link: &MirrorLink) -> Result<Option<Vec<Acl>>, String> {
     match link.source.describe_acls(&AclFilter::ALL).await {
         Err(why) if why.code() == ErrorCode::SecurityDisabled => Ok(Some(Vec::new())),
         Err(why) if why.code() == ErrorCode::UnsupportedVersion => Ok(None),

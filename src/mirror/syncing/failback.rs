@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{REVOKED, UNFINISHED};
 use super::notices::{Area, Notices};
-use super::{access, divergence, erasures, topic_settings};
+use super::{access, divergence, erasures, origins, topic_settings};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_admin::mirrors::FailbackPhase::{self, Erasing, Resetting, Saving, Truncating};
@@ -51,7 +51,7 @@ pub async fn advance(link: &MirrorLink, local: &KafkaClient, view: &SourceView) 
         if !cuts.is_empty() {
             // The leaders judge by the source's retention whether they lack records.
             topic_settings::copy(link, local, view).await.map_err(|notice| notice.text)?;
-            access::take_back(link, local, takeover(link).await?.copies).await?;
+            origins::begin_failback(link, local, takeover(link).await?.copies).await?;
             rewind_groups(link, local, &cuts, &mut notices).await?;
             if !notices.is_blocking() {
                 next(Resetting, Truncating).await?;
@@ -106,7 +106,7 @@ pub async fn finish_abandoned(link: &MirrorLink, local: &KafkaClient) -> Result<
     let abandoned = Vec::from_iter(notes.iter().filter_map(|note| note.strip_prefix(UNFINISHED)).filter(is_abandoned));
     let copied = Vec::from_iter(abandoned.iter().copied().filter(is_copied).map(str::to_owned));
     if !copied.is_empty() {
-        access::take_back(link, local, takeover(link).await?.copies).await?;
+        origins::begin_failback(link, local, takeover(link).await?.copies).await?;
         return note_unfinished(link, &copied, false).await;
     }
     if abandoned.is_empty() || access::has_stopped_all(link) || access::made(link, REVOKED).contains(REVOKED) {

@@ -16,6 +16,7 @@ mod offset_writer;
 mod stop;
 mod topic_settings;
 mod topics;
+mod user_history;
 mod users;
 
 use std::sync::Arc;
@@ -23,10 +24,11 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-pub use self::access::note_older_denials;
+pub use self::access::note_initial_state;
 use self::ends::{CatchUpMarks, known_ends, source_ends};
 pub use self::failback::check_again;
 use self::groups::GroupCopier;
+pub use self::notices::named;
 use self::notices::{Area, Notices};
 use self::offset_writer::GroupRound;
 use self::stop::DrainedStop;

@@ -6,6 +6,8 @@ use crate::link::MirrorLink;
 use ottla_admin::mirrors::{MirrorNotice, MirrorState};
 use ottla_metadata::{MirrorDefinition, MirroredTopic};
 
+const NAMED_MAX: usize = 10;
+
 /// What a notice is about.
 #[derive(Clone, Copy)]
 pub enum Area {
@@ -103,5 +105,16 @@ impl Notices {
             self.add(failure.clone(), true);
         }
         self.publish(link).and(outcome)
+    }
+}
+
+/// Lists the first of the distinct `items`, and counts the others. `None` if there are none.
+pub fn named(items: impl Iterator<Item = impl ToString>) -> Option<String> {
+    let items = BTreeSet::from_iter(items.map(|item| item.to_string()));
+    let first = Vec::from_iter(items.iter().take(NAMED_MAX).map(String::as_str)).join(", ");
+    match items.len() {
+        0 => None,
+        1..=NAMED_MAX => Some(first),
+        count => Some(format!("{first} and {} more", count - NAMED_MAX)),
     }
 }

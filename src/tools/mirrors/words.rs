@@ -93,7 +93,14 @@ pub fn losses(mirror: &MirrorFacts) -> Vec<String> {
             "Lag is unknown for {unsure}. A forced cutover skips any records that have not been copied yet"
         ));
     }
+    sentences.extend(unresolved(mirror));
     sentences
+}
+
+/// The ACLs, users and topic settings that differ from the source's, and that a cutover without force waits for.
+pub fn unresolved(mirror: &MirrorFacts) -> impl Iterator<Item = String> {
+    let notices = mirror.sync.iter().flat_map(|sync| &sync.notices);
+    notices.filter(|it| it.is_incomplete && ["acls", "users", "settings"].contains(&&*it.area)).map(notice)
 }
 
 #[cfg(test)]

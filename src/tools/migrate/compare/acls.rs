@@ -1,4 +1,4 @@
-//! Whether the target has the ACLs of the source. It may have more, and lacks the source's fences on purpose.
+//! Whether both clusters have the same ACLs. Cutover fences are ignored, because a mirror does not copy them.
 
 use std::collections::BTreeSet;
 
@@ -15,31 +15,28 @@ pub(super) async fn compare_acls([source, target]: [&KafkaClient; 2], plan: &Com
     let mut unread = |side, why: ClientError| {
         report.could_not_read("ACLs", side, format_args!("{}; use --no-acls to skip ACLs", String::from(why)));
     };
-    let mut wanted = acls_of(source).await.map_err(|why| unread(Source, why)).unwrap_or_default();
-    wanted.retain(|acl| plan.scope.acls.has(acl) && !may_be_fence(acl));
-    if wanted.is_empty() {
-        return report;
-    }
-    let Ok(has) = acls_of(target).await.map_err(|why| unread(Target, why)) else { return report };
-    for acl in wanted.difference(&has) {
+    let Ok(Some(theirs)) = acls_of(source).await.map_err(|why| unread(Source, why)) else { return report };
+    let Ok(ours) = acls_of(target).await.map_err(|why| unread(Target, why)) else { return report };
+    let missing = theirs.iter().filter(|acl| ours.as_ref().is_none_or(|ours| !ours.contains(acl)));
+    let missing = missing.map(|acl| (acl, "is missing on the target"));
+    let extra = ours.iter().flat_map(|ours| ours.difference(&theirs)).map(|acl| (acl, "exists only on the target"));
+    for (acl, how) in missing.chain(extra).filter(|(acl, _)| plan.scope.acls.has(acl) && !may_be_fence(acl)) {
         report.differs(plan.named_max, || Discrepancy {
             kind: DiscrepancyKind::Acl,
             group: None,
             topic: acl.pattern.name.clone(),
             partition: None,
             offset: None,
-            detail: format!("{acl} is missing on the target; use --no-acls to skip ACLs"),
+            detail: format!("{acl} {how}; use --no-acls to skip ACLs"),
         });
     }
     report
 }
 
-/// A cluster without an authorizer has none.
-async fn acls_of(client: &KafkaClient) -> Result<BTreeSet<Acl>, ClientError> {
+/// `None` for a cluster without an authorizer.
+async fn acls_of(client: &KafkaClient) -> Result<Option<BTreeSet<Acl>>, ClientError> {
     match client.describe_acls(&AclFilter::ALL).await {
-        Err(why) if [ErrorCode::SecurityDisabled, ErrorCode::UnsupportedVersion].contains(&why.code()) => {
-            Ok(BTreeSet::new())
-        }
-        described => described.map(BTreeSet::from_iter),
+        Err(why) if [ErrorCode::SecurityDisabled, ErrorCode::UnsupportedVersion].contains(&why.code()) => Ok(None),
+        described => described.map(|acls| Some(BTreeSet::from_iter(acls))),
     }
 }

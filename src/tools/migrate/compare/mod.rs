@@ -1,4 +1,4 @@
-//! Whether two clusters hold the same records at the same offsets, the same offsets of groups, and the same ACLs.
+//! Whether two clusters hold the same records at the same offsets, and the same group offsets, ACLs and users.
 //!
 //! Invariants: whatever is chosen ends up in one of four places of the report: equal, different, unread, or not
 //! compared with its reason. Records are read as a `read_uncommitted` consumer gets them, with markers, up to the high
@@ -13,6 +13,7 @@ mod reading;
 mod report;
 #[cfg(test)]
 mod tests;
+mod users;
 
 use std::collections::BTreeSet;
 
@@ -50,6 +51,9 @@ pub async fn run(
     }
     if plan.has_acls && !plan.scope.acls.is_empty() {
         report.add(Box::pin(acls::compare_acls(clients, plan)).await);
+    }
+    if plan.has_acls {
+        report.add(Box::pin(users::compare_users(clients, plan)).await);
     }
     report.add(reading::walk_all(clients, walks, progress).await);
     report.differences.sort_by(|a, b| (&a.group, &a.topic, a.partition).cmp(&(&b.group, &b.topic, b.partition)));

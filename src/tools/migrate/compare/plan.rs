@@ -9,7 +9,7 @@ pub struct ComparisonPlan {
     pub topics: MovedTopics,
     /// Empty: all groups. `None`: no group.
     pub groups: Option<Vec<WholeNamePattern>>,
-    /// The mirror's settings limit the groups and ACLs further.
+    /// The mirror's settings limit the groups, ACLs and users further.
     pub scope: MigrationScope,
     pub has_acls: bool,
     pub moment: MoveMoment,

@@ -73,6 +73,7 @@ pub enum DiscrepancyKind {
     GroupOffset,
     GroupMetadata,
     Acl,
+    User,
 }
 
 /// A sentence about a topic, a partition or a group.
@@ -181,6 +182,7 @@ impl DiscrepancyKind {
             DiscrepancyKind::GroupOffset => "group-offset",
             DiscrepancyKind::GroupMetadata => "group-metadata",
             DiscrepancyKind::Acl => "acl",
+            DiscrepancyKind::User => "user",
         }
     }
 }

@@ -1,0 +1,137 @@
+//! Records where this cluster's ACLs and users come from, when a mirror first runs and when a failback begins.
+//!
+//! Invariant: an ACL or user of unknown origin is neither deleted nor overwritten. It blocks the cutover while it
+//! differs from the source's.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::access::{
+    self, HANDED_OVER, REVOKED, UNMATCHED, USER, local_acls, made, note, present, revoked, source_acls, unmarked,
+    user_note,
+};
+use super::user_history::{SALTS, SeenSalts, outdated_note};
+use super::users::{SourceUsers, is_super_user, local_users};
+use crate::link::MirrorLink;
+use ottla_admin::standby::{Takeover, TakeoverInquiry};
+use ottla_base::ids::KafkaUuid;
+use ottla_client::{Destination, KafkaClient, is_retriable};
+use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic, ProducerIdSpace, mirrored_copies};
+
+/// The note which says that [`note_once`] has run.
+const CHECKED: &str = "OriginsChecked";
+
+/// Notes the ACLs and users that an earlier mirror may have copied. It must run before the first topic is created.
+pub async fn note_once(link: &MirrorLink) -> Result<(), String> {
+    if !made(link, CHECKED).is_empty() {
+        return Ok(());
+    }
+    let local = &link.local_client().ok_or("the broker is shutting down")?;
+    let image = link.parts.metadata.image();
+    let topics = Vec::from_iter(MirroredTopic::all(&image, &link.name).map(|(_, note)| note));
+    let has_mirrored_before = if topics.is_empty() {
+        // Every mirror raises the floor with its first topic.
+        ProducerIdSpace::of(&image).floor > 0
+    } else {
+        // An earlier version has started this mirror. A copy gets a new ID only if an earlier one had the source's.
+        topics.iter().any(|note| note.source_id != 0 && note.id != note.source_id)
+    };
+    let mut notes = if has_mirrored_before { of_unknown_origin(link, local).await? } else { Vec::new() };
+    if !has_mirrored_before && !topics.is_empty() {
+        // That version recorded no salts, and forgot the super users that the source had deleted.
+        let handed_over = made(link, HANDED_OVER);
+        for (user, own) in local_users(link) {
+            if handed_over.contains(&format!("{HANDED_OVER}{user}")) {
+                notes.push(SeenSalts::of(None, Some(&own)).note(&user));
+            } else if is_super_user(link, &own.user) {
+                notes.push(SeenSalts::of(None, None).note(&user));
+            }
+        }
+    }
+    notes.extend(of_earlier_failover(link, local).await?);
+    notes.push(CHECKED.to_owned());
+    add_notes(link, notes).await
+}
+
+/// Takes over the history of the source's mirrors, whose notes are `copies`. From then on, this cluster follows what
+/// the source has changed since the failover, and keeps what it has revoked itself.
+pub async fn begin_failback(link: &MirrorLink, local: &KafkaClient, mut copies: Vec<String>) -> Result<(), String> {
+    let theirs = match SourceUsers::of(link).await? {
+        SourceUsers::Listed(users) => users,
+        SourceUsers::Unsupported | SourceUsers::Denied => BTreeMap::new(),
+    };
+    let mut notes = Vec::new();
+    if copies.is_empty() {
+        // The source's mirror was deleted, so either cluster may have revoked whatever the other one has.
+        let acls = if link.settings.acls.is_empty() { None } else { source_acls(link).await? };
+        copies.extend(acls.iter().flatten().map(|acl| format!("{UNMATCHED}{acl}")));
+        copies.extend(theirs.keys().map(|user| SeenSalts::of(None, None).note(user)));
+        notes = of_unknown_origin(link, local).await?;
+    }
+    let own_users = local_users(link);
+    for (user, seen) in password_history(link, &copies) {
+        notes.push(seen.note(&user));
+        if own_users.get(&user).is_some_and(|own| seen.may_be_outdated(theirs.get(&user), own)) {
+            notes.push(outdated_note(&user, theirs.get(&user)));
+        }
+    }
+    add_notes(link, notes).await?;
+    // Brokers may authenticate as a super user, so only the mirror that has created one may change it.
+    copies.retain(|note| own_users.get(unmarked(note)).is_none_or(|own| !is_super_user(link, &own.user)));
+    access::take_back(link, local, copies).await
+}
+
+/// If the source has taken over from this cluster, notes what both clusters had then. Copying its topics without a
+/// failback must not undo a revocation either.
+async fn of_earlier_failover(link: &MirrorLink, local: &KafkaClient) -> Result<Vec<String>, String> {
+    let image = link.parts.metadata.image();
+    let request = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
+    let Takeover { topics, copies, .. } = match link.source.ask(Destination::Any, &request).await {
+        Err(why) if why.lacks_facts() || !is_retriable(why.code()) => return Ok(Vec::new()),
+        response => response?,
+    };
+    // A cluster that was rebuilt with the same ID has revoked nothing.
+    let is_known = |id| image.topics.by_id(id).is_some() || image.topics.was_deleted(id);
+    if !topics.iter().any(|topic| is_known(KafkaUuid(topic.source_id))) {
+        return Ok(Vec::new());
+    }
+    let mut notes = revoked(&copies, &present(link, local).await?);
+    notes.retain(|note| note != REVOKED);
+    let copied = BTreeSet::from_iter(copies.iter().map(|note| unmarked(note)));
+    let acls = local_acls(local).await?.into_iter().map(|acl| acl.to_string());
+    notes.extend(acls.filter(|acl| copied.contains(acl.as_str())).map(|acl| format!("{UNMATCHED}{acl}")));
+    notes.extend(password_history(link, &copies).iter().map(|(user, seen)| seen.note(user)));
+    Ok(notes)
+}
+
+/// The history of each credential that either cluster has copied or compared, as this cluster's mirror records it.
+fn password_history(link: &MirrorLink, copies: &[String]) -> BTreeMap<String, SeenSalts> {
+    let handed_over = made(link, HANDED_OVER);
+    let copied = copies.iter().chain(&handed_over).map(|note| unmarked(note)).filter(|note| note.starts_with(USER));
+    let mut history = BTreeMap::from_iter(copied.map(|user| (user.to_owned(), SeenSalts::of(None, None))));
+    history.extend(SeenSalts::read(copies).into_iter().map(|(user, seen)| (user, seen.reversed())));
+    history
+}
+
+/// Adds `notes`. Of two notes with the salts of one user, the later one is kept.
+async fn add_notes(link: &MirrorLink, notes: Vec<String>) -> Result<(), String> {
+    let mut all = mirrored_copies(&link.parts.metadata.image(), &link.name);
+    all.extend(notes);
+    let salts = SeenSalts::read(&all);
+    all.retain(|note| !note.starts_with(SALTS));
+    all.extend(salts.iter().map(|(user, seen)| seen.note(user)));
+    note(link, "", all.into_iter()).await
+}
+
+/// Notes for all of this cluster's ACLs and users, except those that were copied from other sources.
+async fn of_unknown_origin(link: &MirrorLink, local: &KafkaClient) -> Result<Vec<String>, String> {
+    let foreign = copies_of_other_sources(&link.parts.metadata.image(), &link.cluster_id);
+    let acls = local_acls(local).await?.into_iter().map(|acl| acl.to_string()).filter(|acl| !foreign.contains(acl));
+    let users = local_users(link).into_values().filter(|own| !foreign.contains(&user_note(own)));
+    let users = users.map(|own| SeenSalts::of(None, Some(&own)).note(&user_note(&own)));
+    Ok(acls.map(|acl| format!("{UNMATCHED}{acl}")).chain(users).collect())
+}
+
+fn copies_of_other_sources(image: &ClusterImage, cluster_id: &str) -> BTreeSet<String> {
+    let others = MirrorDefinition::all(image).filter(|(_, mirror)| mirror.cluster_id != cluster_id);
+    others.flat_map(|(name, _)| mirrored_copies(image, name)).map(|note| unmarked(&note).to_owned()).collect()
+}
