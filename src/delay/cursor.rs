@@ -46,6 +46,9 @@ impl DelayCursor {
     }
 
     /// Reads a committed offset and its metadata. `None` if they are not a cursor.
+    ///
+    /// A restore or a forced cutover lowers the offset to the end of the log, and leaves the metadata unchanged. Below
+    /// the first span, every record was delivered, and the records that the spans describe are no longer in the log.
     pub fn parse(lowest: Offset, metadata: &str) -> Option<DelayCursor> {
         let mut parts = metadata.split(';');
         parts.next().filter(|version| *version == VERSION)?;
@@ -57,7 +60,12 @@ impl DelayCursor {
         };
         let spans: Vec<CursorSpan> = parts.map(span).collect::<Option<_>>()?;
         let is_covered = lowest >= end || spans.first().is_some_and(|first| first.from <= lowest);
-        (is_covered && spans.is_sorted_by_key(|span| span.from)).then_some(DelayCursor { lowest, end, epoch, spans })
+        let is_sorted = spans.is_sorted_by_key(|span| span.from);
+        is_sorted.then_some(if is_covered {
+            DelayCursor { lowest, end, epoch, spans }
+        } else {
+            DelayCursor::at(lowest)
+        })
     }
 
     pub fn metadata(&self) -> String {
@@ -137,8 +145,15 @@ mod tests {
 
     #[test]
     fn other_metadata_is_not_a_cursor() {
-        for text in ["", "2;20;3;0,0,0,0", "1;20;3", "1;20;3;6,0,0,0", "1;20;3;0,0,0", "1;20;3;4,0,0,0;0,0,0,0"] {
+        for text in ["", "2;20;3;0,0,0,0", "1;20;3;0,0,0", "1;20;3;4,0,0,0;0,0,0,0"] {
             assert_eq!(DelayCursor::parse(5, text), None, "{text}");
+        }
+    }
+
+    #[test]
+    fn an_offset_that_was_lowered_below_the_spans_has_nothing_delivered_after_it() {
+        for text in ["1;20;3", "1;20;3;6,0,0,0"] {
+            assert_eq!(DelayCursor::parse(5, text), Some(DelayCursor::at(5)), "{text}");
         }
     }
 
