@@ -50,8 +50,7 @@ def fail_over_scheduled(cluster: Deployment, chance: Random) -> str:
     pair.other.order("--start", "--topics", f"{name}-.*")
     describe = ("configs", "--topic", books.source, "--changed")
     eventually("command", lambda: require(books.target in pair.other.attempt(*describe)[1], "the copy has no target"))
-    pair.live.must("configs", "set", "--topic", books.source, "retention.ms=-1")
-    pair.live.must("configs", "delete", "--topic", books.source, "ottla.delay.target")
+    pair.live.must("topics", "pause-delivery", books.source)
     effect = mirror_actions.fail_over(cluster, chance, may_force=False)
 
     def require_delivered() -> None:

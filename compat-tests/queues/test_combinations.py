@@ -44,16 +44,22 @@ def test_a_target_is_restored_while_its_delivery_is_paused(site: Site, work: Pat
     assert "the delay topic later would deliver records to orders" in site.ottla(*restore, code=1)
     assert "orders" not in admin_requests.partitions(site.bootstrap)
 
-    pause = ("topics", "alter", "later", "--config", "retention.ms=-1", "--delete-config", TARGET)
-    paused = subprocess.run([os.environ["OTTLA_BIN"], *pause, "-B", site.bootstrap], capture_output=True, text=True,
-                            timeout=LIMIT_S, check=True)
-    assert "has 1 undelivered record" in paused.stderr
-    until("the warning", lambda: "retention can delete the waiting records" in site.node().log.read_text())
+    site.ottla("topics", "pause-delivery", "later")
     site.ottla(*restore)
-    site.ottla("configs", "set", "--topic", "later", f"{TARGET}=orders")
+    site.ottla("topics", "resume-delivery", "later")
     with closing(Reader(site)) as reader:
         assert reader.values(2) == ["restored", "due"]
     assert "progress of the delay topic later" in site.ottla("groups", "describe", "__ottla_delay.later")
+
+
+def test_ending_a_delivery_warns_of_waiting_records(site: Site) -> None:
+    pair(site)
+    assert produce(site, [record("waits", now_ms() + WEEK_MS)]) == []
+    await_waiting(site, 1)
+    command = [os.environ["OTTLA_BIN"], "topics", "alter", "later", "--delete-config", TARGET, "-B", site.bootstrap]
+    ended = subprocess.run(command, capture_output=True, text=True, timeout=LIMIT_S, check=True)
+    assert "has 1 undelivered record" in ended.stderr
+    until("the warning", lambda: "retention can delete the waiting records" in site.node().log.read_text())
 
 
 def test_an_export_warns_of_delay_topics(site: Site, work: Path) -> None:
@@ -83,7 +89,7 @@ def test_a_mirror_delivers_after_the_cutover(site: Site, work: Path) -> None:
         mirror("--create", "--mirror-config", str(work / "source.properties"))
         mirror("--start", "--topics", ".*")
         until("the copy has a target", lambda: TARGET in admin_requests.own_settings(site.bootstrap, "later"))
-        source.ottla("configs", "delete", "--topic", "later", TARGET)
+        source.ottla("topics", "pause-delivery", "later")
         assert produce(source, [record("after the cutover", 1)]) == []
         assert "stop both topics together" in mirror("--stop", "--topics", "orders", "--timeout", "3s", code=1)
         mirror("--stop")

@@ -54,6 +54,8 @@ pub struct DelayedPartition {
     pub delivered: u64,
     /// Why records are not delivered, or not as configured.
     pub problem: Option<String>,
+    /// The delivery is paused, and no transaction of it is in progress.
+    pub paused: bool,
 }
 
 /// Requests what a broker knows of the retries of a share group.

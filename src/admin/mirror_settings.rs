@@ -1,13 +1,14 @@
 //! The settings of topics that a mirror does not copy, for the mirror and for the check that foretells it. Pure.
 
-/// The beginnings of keys that are about the source's brokers, its storage or its plugins.
-const OF_THE_SOURCE: [&str; 9] = [
+/// The beginnings of keys that are about the source's brokers, its storage, its plugins or its own deliveries.
+const OF_THE_SOURCE: [&str; 10] = [
     "confluent.",
     "redpanda.",
     "mirror.",
     "remote.",
     "local.retention.",
     "ottla.tier.",
+    "ottla.delay.paused",
     "message.format.version",
     "leader.replication.throttled.",
     "follower.replication.throttled.",

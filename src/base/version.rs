@@ -24,8 +24,10 @@ pub const LEVEL_TOPIC_POLICIES: i16 = 5;
 pub const LEVEL_QUEUES: i16 = 6;
 /// One metadata record can raise a leader epoch by any amount.
 pub const LEVEL_EPOCH_JUMPS: i16 = 7;
+/// The delivery of a delay topic can be paused. No stored format changes.
+pub const LEVEL_DELAY_PAUSE: i16 = 8;
 /// The highest level that this binary supports. New clusters start at it.
-pub const LATEST_LEVEL: i16 = LEVEL_EPOCH_JUMPS;
+pub const LATEST_LEVEL: i16 = LEVEL_DELAY_PAUSE;
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
 

@@ -322,7 +322,8 @@ pub(super) async fn alter_with_warnings(
     client.alter_configs(of, changes, false).await?;
     if let Some(waiting) = delivery.and_then(|it| it.waiting).filter(|count| *count > 0) {
         warn(&format!(
-            "{of} has {}. Retention can now delete such records, unless retention.ms and retention.bytes are -1",
+            "{of} has {}. Retention can now delete such records, unless retention.ms and retention.bytes are -1. To \
+             pause a delivery instead of ending it, use `ottla topics pause-delivery`",
             counted(waiting, "undelivered record")
         ));
     }

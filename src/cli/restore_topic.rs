@@ -17,7 +17,7 @@ use ottla_admin::jobs::JobPageInquiry;
 use ottla_base::ids::delay_group;
 use ottla_client::KafkaClient;
 use ottla_client::facts::all_jobs;
-use ottla_config::queues::DELAY_TARGET;
+use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET};
 use ottla_offline::{TopicBackup, apply_job};
 use ottla_tools::topic_restore::{RestoredTopic, TopicRestore};
 
@@ -137,6 +137,7 @@ fn pause_delivery(backup: &mut TopicBackup, (old_name, new_name): (&str, &str)) 
     let cursor = backup.groups.remove(&*delay_group(old_name));
     let since = if cursor.is_some() { " after the backup" } else { "" };
     backup.groups.extend(cursor.map(|cursor| (delay_group(new_name).into(), cursor)));
+    backup.settings.remove(DELAY_PAUSED);
     let Some(target) = backup.settings.remove(DELAY_TARGET) else { return };
     backup.settings.extend(["retention.ms", "retention.bytes"].map(|key| (key.to_owned(), "-1".to_owned())));
     backup.notes.push(format!(

@@ -1,4 +1,4 @@
-//! `ottla topics create`, `alter`, `delete` and `delete-records`.
+//! `ottla topics create`, `alter`, `delete`, `delete-records`, `pause-delivery` and `resume-delivery`.
 //!
 //! Invariant: each topic is reported as soon as it is changed, so after an error the output lists what was done.
 
@@ -19,6 +19,8 @@ use ottla_client::{
     ClientError, ConfigChange, ConfigResource, KafkaClient, NewPartitions, PartitionName, TopicDescription,
     TopicInterest, TopicPlan, Visible,
 };
+use ottla_config::queues::DELAY_TARGET;
+use ottla_tools::delay_routes::set_paused;
 use ottla_tools::groups::log_ends;
 use ottla_tools::records::{LogPosition, RangePlan, RangeStart};
 
@@ -179,6 +181,25 @@ impl TopicChange<'_> {
         }
         if !changes.is_empty() {
             self.client.alter_configs(&resource, changes, true).await.map_err(|error| failure("alter", name, error))?;
+        }
+        Ok(())
+    }
+
+    pub(super) async fn set_delivery_paused(&self, names: &TopicListArgs, is_paused: bool) -> Result<(), String> {
+        let topics = find_all(self.client, names).await?;
+        for TopicDescription { name, .. } in &topics {
+            let settings = configs_of(self.client, &ConfigResource::Topic(name.clone())).await?;
+            let target = settings.into_iter().find(|it| it.effective.name == DELAY_TARGET);
+            if target.and_then(|it| it.effective.value).is_none_or(|target| target.trim().is_empty()) {
+                return Err(format!("topic {name} is not a delay topic, because it has no {DELAY_TARGET}"));
+            }
+        }
+        for TopicDescription { name, .. } in &topics {
+            if !set_paused(self.client, name, is_paused).await.map_err(|error| failure("alter", name, error))? {
+                warn(&format!("not all leaders of {name} have confirmed the change yet; see `ottla topics describe`"));
+            }
+            let sentence = format!("{} the delivery from {name}.", if is_paused { "Paused" } else { "Resumed" });
+            self.report(&sentence, &json!({"topic": name, "paused": is_paused}));
         }
         Ok(())
     }

@@ -31,6 +31,10 @@ pub(super) enum TopicVerb {
     Alter(AlterTopicsArgs),
     Delete(DeleteTopicsArgs),
     DeleteRecords(DeleteRecordsArgs),
+    /// Pause the delivery from delay topics. Their waiting records and their progress are kept.
+    PauseDelivery(TopicListArgs),
+    /// Resume the delivery from delay topics where it was paused.
+    ResumeDelivery(TopicListArgs),
 }
 
 impl TopicVerb {
@@ -41,6 +45,7 @@ impl TopicVerb {
             TopicVerb::Create(_) => "Create and Describe",
             TopicVerb::Alter(_) => "Describe, and AlterConfigs (for settings) or Alter (for partitions)",
             TopicVerb::Delete(_) | TopicVerb::DeleteRecords(_) => "Delete",
+            TopicVerb::PauseDelivery(_) | TopicVerb::ResumeDelivery(_) => "Describe, DescribeConfigs and AlterConfigs",
         });
         let change = TopicChange { client: &client, cluster: cluster.cluster_name(), json };
         match self {
@@ -59,6 +64,8 @@ impl TopicVerb {
             TopicVerb::Alter(args) => change.alter(args).await,
             TopicVerb::Delete(args) => change.delete(args).await,
             TopicVerb::DeleteRecords(args) => Box::pin(change.delete_records(args)).await,
+            TopicVerb::PauseDelivery(names) => Box::pin(change.set_delivery_paused(names, true)).await,
+            TopicVerb::ResumeDelivery(names) => Box::pin(change.set_delivery_paused(names, false)).await,
         }
     }
 }
@@ -143,6 +150,9 @@ fn print_delay(delay: &DelayOverview) {
         vec![it.partition.to_string(), or_dash(it.waiting), or_dash(next_due), or_dash(lateness)]
     });
     print_table(&["PARTITION", "WAITING", "NEXT DUE", "LATENESS"], rows);
+    if delay.paused {
+        print_line("The delivery is paused. To resume it, run `ottla topics resume-delivery`.");
+    }
     delay.problems.iter().for_each(|problem| print_line(format!("Problem: {}.", printable(problem))));
 }
 

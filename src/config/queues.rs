@@ -8,6 +8,10 @@ use ottla_base::ids::check_topic_name;
 
 /// The topic setting that makes a topic a delay topic.
 pub const DELAY_TARGET: &str = "ottla.delay.target";
+/// The topic setting that pauses the delivery.
+pub const DELAY_PAUSED: &str = "ottla.delay.paused";
+/// Starts the name of every setting of a delay topic.
+pub const DELAY_PREFIX: &str = "ottla.delay.";
 
 /// The settings of a topic that has a target.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -15,6 +19,7 @@ pub struct DelaySettings {
     pub target: String,
     pub delay_ms: i64,
     pub delay_ms_max: i64,
+    pub is_paused: bool,
 }
 
 /// The target among a topic's own settings, if it has one.
@@ -34,12 +39,17 @@ impl DelaySettings {
     pub fn of(config: &Config, own: &BTreeMap<String, String>) -> Option<DelaySettings> {
         let target = delay_target(own)?.to_owned();
         let settings = LaterTopicSettings::read(&|name: &str| config.own_or_inherited(topic_row(name)?, own));
-        Some(DelaySettings { target, delay_ms: settings.ottla_delay_ms, delay_ms_max: settings.ottla_delay_max_ms })
+        Some(DelaySettings {
+            target,
+            delay_ms: settings.ottla_delay_ms,
+            delay_ms_max: settings.ottla_delay_max_ms,
+            is_paused: settings.ottla_delay_paused,
+        })
     }
 
     /// Checks the settings against the other settings of their topic.
     pub(super) fn check(&self, config: &Config, topic: &TopicSettings) -> Result<(), String> {
-        let DelaySettings { target, delay_ms, delay_ms_max } = self;
+        let DelaySettings { target, delay_ms, delay_ms_max, .. } = self;
         check_topic_name(target).map_err(|why| format!("Invalid value for {DELAY_TARGET}: {why}"))?;
         if config.is_own_topic(target) {
             Err(format!("Invalid value for {DELAY_TARGET}: {target} is an internal topic."))

@@ -298,6 +298,9 @@ settings! {
         hidden "ottla.delay.ms" ottla_delay_ms: i64 = "0", AtLeast(0), PerTopic, Yes,
             "The time from a record's timestamp until its delivery, for records without the header ottla.deliver.at. A \
              new value does not affect the records that are already waiting.";
+        hidden "ottla.delay.paused" ottla_delay_paused: bool = "false", Any, PerTopic, Yes,
+            "Pauses the delivery from a delay topic. Its waiting records and its progress are kept. Mirrors do not \
+             copy this setting.";
         hidden "ottla.delay.target" ottla_delay_target: String = "", Any, PerTopic, Yes,
             "Makes this topic a delay topic: each record is copied to the specified topic when it is due. Setting it \
              requires the Read permission on this topic and the Write permission on the target.";

@@ -227,7 +227,7 @@ mod tests {
     fn every_key_is_described_with_its_source() {
         let config = config(&[("min.insync.replicas", "2"), ("log.retention.hours", "1")]);
         let all = config.describe_topic(&map(&[("cleanup.policy", "compact, delete")]));
-        assert_eq!(all.len(), TOPIC_ROWS.len() - 18, "all but the hidden ones");
+        assert_eq!(all.len(), TOPIC_ROWS.len() - 19, "all but the hidden ones");
         let one = |name: &str| all.iter().find(|described| described.name == name).unwrap();
         let codes = |name: &str| one(name).synonyms.iter().map(|synonym| synonym.source).collect::<Vec<i8>>();
         assert_eq!(one("cleanup.policy").value.as_deref(), Some("compact,delete"));

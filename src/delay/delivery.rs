@@ -56,6 +56,14 @@ pub(crate) struct DelayRoute {
     pub obstacle: Option<String>,
     /// A problem that does not stop the delivery.
     pub warning: Option<String>,
+    /// Records are read and the cursor is kept up to date, but nothing is written to the target.
+    pub is_paused: bool,
+}
+
+impl DelayRoute {
+    fn is_open(&self) -> bool {
+        self.obstacle.is_none() && !self.is_paused
+    }
 }
 
 pub(crate) struct Delivery {
@@ -240,7 +248,7 @@ impl Delivery {
         if schedule.is_loading() || since < route.step_pause {
             return;
         }
-        let records_max = if route.obstacle.is_some() { 0 } else { session.records_max };
+        let records_max = if route.is_open() { session.records_max } else { 0 };
         let early_ms = if on_in_delay(DelaySabotage::DeliveredEarly) { 100 } else { 0 };
         let step = schedule.step(now_ms + early_ms, records_max, STEP_BYTES_MAX);
         if step.records.is_empty() && (since < route.step_pause * CURSOR_PAUSES || step.cursor == session.stored) {
@@ -292,7 +300,7 @@ impl Delivery {
 
     /// How long nothing but a new record can make a step necessary.
     fn pause(&self, session: &Session, schedule: &Schedule, route: &DelayRoute) -> Duration {
-        let Some(due_ms) = schedule.next_due_ms().filter(|_| route.obstacle.is_none() && !schedule.is_loading()) else {
+        let Some(due_ms) = schedule.next_due_ms().filter(|_| route.is_open() && !schedule.is_loading()) else {
             return TICK;
         };
         let until_due = Duration::from_millis(due_ms.saturating_sub(self.env().wall_ms()).max(0).unsigned_abs());
@@ -311,6 +319,7 @@ impl Delivery {
         status.next_due_ms = schedule.next_due_ms().filter(|_| !schedule.is_loading());
         status.problem = problem.or(is_stuck.then(|| TOO_MANY_SPANS.to_owned())).or_else(|| route.warning.clone());
         status.target.clone_from(&route.target);
+        status.paused = route.is_paused && session.producer.is_some();
     }
 
     fn reported_failure(&self) -> Option<String> {

@@ -127,10 +127,13 @@ impl Delays {
             obstacle: check_target(image, &config, &topic.name, &own).err(),
             warning: partition_mismatch(image, (&topic.name, topic.partitions.len()), &delay.target),
             delay_ms: delay.delay_ms,
+            is_paused: delay.is_paused,
             target: delay.target,
         };
         let led = |partition: Arc<Partition>| {
             let obstacle = route.obstacle.clone().or_else(|| missing(image, &route.target, partition.index()));
+            // The target of a paused topic may be missing on purpose, for example during its restore.
+            let obstacle = obstacle.filter(|_| !route.is_paused);
             let began_in = (partition.leader_epoch()?, last_job);
             Some(LedPartition { partition, began_in, route: DelayRoute { obstacle, ..route.clone() } })
         };

@@ -1,11 +1,24 @@
-//! Which delay topics deliver to which topics.
+//! Which delay topics deliver to which topics, and pausing them.
 
+use crate::access::becomes_visible;
 use ottla_admin::delays::{DelaySourcesInquiry, sources_among};
 use ottla_base::error::ErrorCode;
-use ottla_client::{ClientError, Destination, KafkaClient};
-use ottla_config::queues::DELAY_TARGET;
+use ottla_client::facts::delay_overview;
+use ottla_client::{ClientError, ConfigChange, ConfigResource, Destination, KafkaClient};
+use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET};
 
 const TOPICS_PER_REQUEST: usize = 500;
+
+/// Pauses or resumes the delivery from `topic`. Returns false if a leader does not confirm it within a few seconds.
+pub async fn set_paused(client: &KafkaClient, topic: &str, is_paused: bool) -> Result<bool, ClientError> {
+    let change = ConfigChange { name: DELAY_PAUSED.to_owned(), value: is_paused.then(|| "true".to_owned()) };
+    client.alter_configs(&ConfigResource::Topic(topic.to_owned()), &[change], false).await?;
+    let is_confirmed = || async {
+        let overview = delay_overview(client, topic, 0).await?;
+        Ok(overview.iter().flat_map(|it| &it.partitions).all(|partition| partition.paused == is_paused))
+    };
+    Ok(becomes_visible(client, is_confirmed).await)
+}
 
 /// The delay topics among `topics` whose settings the client may describe, each with its target.
 pub(crate) async fn delay_routes(

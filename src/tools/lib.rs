@@ -23,7 +23,7 @@
 
 pub mod access;
 pub mod balancing;
-mod delay_routes;
+pub mod delay_routes;
 pub mod doctor;
 pub mod groups;
 pub mod kafka_tools;

@@ -26,6 +26,59 @@ def deliver(side: Side, value: str) -> None:
     until(f"the delivery of {value}", lambda: value in side.values("orders"))
 
 
+def test_removed_settings(work: Path) -> None:
+    """A delivery that was ended starts again neither at the standby nor after the failback."""
+    removed = {TARGET: "orders", "ottla.delay.ms": "1", "ottla.ack.from.memory": "true"}
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, target, mirror):
+        start_delivery(mirror, removed)
+        assert removed.items() <= target.configs("later").items()
+        theirs.ottla("configs", "delete", "--topic", "later", *removed)
+        source.write("later", value="not for the target")
+        mirror.stop()
+        assert not removed.items() & target.configs("later").items()
+        back = reverse(mirror, theirs)
+        back.order("--failback")
+        back.stop()
+        assert not removed.items() & source.configs("later").items()
+        assert source.values("orders") == ["first"]
+
+
+def test_delivery_ended_before_the_failure(work: Path) -> None:
+    """The standby has missed the removal of the target."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, target, mirror):
+        start_delivery(mirror)
+        mirror.stop("--force")
+        source.alter("later", TARGET, None)
+        back = reverse(mirror, theirs)
+        back.order("--failback")
+        back.begin_stop()
+        back.await_obstacle("is not copied back")
+        assert not source.configs("later").get(TARGET)
+        target.alter("later", TARGET, None)
+        back.stop()
+
+
+def test_switchover_with_a_paused_delivery(work: Path) -> None:
+    """The pause is not copied, and ends with the failback. Retention stays as it is."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, target, mirror):
+        start_delivery(mirror, {"retention.ms": "86400000"})
+        theirs.ottla("topics", "pause-delivery", "later")
+        source.write("later", value="during the first pause")
+        mirror.stop()
+        deliver(target, "at the standby")
+        back = reverse(mirror, theirs)
+        back.order("--failback")
+        mirror.site.ottla("topics", "pause-delivery", "later")
+        target.write("later", value="during the second pause")
+        back.stop()
+        deliver(source, "last")
+        assert source.values("orders") == source.values("later")
+        assert source.configs("later")["retention.ms"] == "86400000"
+
+
 def test_cursor_beyond_the_copy(work: Path) -> None:
     """A forced cutover lowers the cursor below the first offset that its metadata describes."""
     with stage(work) as (source, target, mirror):

@@ -15,7 +15,7 @@ from harness.stores import must
 from harness.volume import ask
 from harness.waiting import until
 
-FEATURE, LATEST = "ottla.version", 7
+FEATURE, LATEST = "ottla.version", 8
 
 
 def test_version_and_commit_are_reported(tmp_path: Path) -> None:
@@ -88,6 +88,16 @@ def test_old_broker_that_is_down_blocks_features(tmp_path: Path) -> None:
         gated.check_all_rejected(cluster, "blocked", [7])
         with rejected("node 7"):
             cluster.ottla("upgrade finalize")
+
+
+def test_pausing_a_delivery_needs_its_level(tmp_path: Path) -> None:
+    with unfinalized(tmp_path) as cluster:
+        admin_requests.update_feature(cluster.entry.bootstrap, FEATURE, 7, UPGRADE)
+        admin_requests.create_topic(cluster.entry.bootstrap, "later", 1, {"ottla.delay.target": "orders"}, 1)
+        with rejected(f"requires {FEATURE} 8"):
+            cluster.ottla("topics pause-delivery later")
+        cluster.ottla("upgrade finalize")
+        cluster.ottla("topics pause-delivery later")
 
 
 def unfinalized(work: Path) -> OperatedCluster:

@@ -21,6 +21,7 @@ LOCAL = ("start", "dev", "config", "docs", "storage", "verify", "dump", "backup"
 ARGUMENTS = {
     "topics create": "t --if-not-exists", "topics describe": "t", "topics alter": "t -p 1", "topics delete": "t",
     "topics delete-records": "t --before end", "produce": "t", "consume": "t --until end", "get": "t k", "keys": "t",
+    "topics pause-delivery": "t", "topics resume-delivery": "t",
     "groups describe": "g", "groups seek": "g --topic t --to earliest", "groups delete": "g",
     "configs": "--topic t", "configs describe": "--topic t", "configs set": "--topic t retention.ms=-1",
     "configs delete": "--topic t segment.ms", "acls add": "--principal User:u --operation read --topic t",

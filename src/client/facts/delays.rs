@@ -10,6 +10,8 @@ use ottla_admin::delays::{DelayedPartition, DelaysInquiry, ShareRetries, ShareRe
 #[derive(Debug, Serialize)]
 pub struct DelayOverview {
     pub target: String,
+    /// No partition that was reported delivers.
+    pub paused: bool,
     pub waiting: Option<i64>,
     /// In milliseconds since 1970. Also `None` if nothing waits.
     pub next_due_ms: Option<i64>,
@@ -38,6 +40,7 @@ pub async fn delay_overview(
     problems.dedup();
     Ok(Some(DelayOverview {
         target,
+        paused: partitions.iter().all(|it| it.paused),
         waiting,
         next_due_ms: waiting.and(partitions.iter().filter_map(|delayed| delayed.next_due_ms).min()),
         lateness_ms: waiting.and(partitions.iter().filter_map(|delayed| delayed.lateness_ms).max()),

@@ -1,8 +1,8 @@
-//! Rejects a target that a delay topic could not deliver to. Pure.
+//! Rejects a target that a delay topic could not deliver to, and keeps one that a request merely omits. Pure.
 
 use crate::delay_topics::{check_route, partition_mismatch};
 use ottla_base::error::{ApiError, ErrorCode};
-use ottla_config::queues::delay_target;
+use ottla_config::queues::{DELAY_PAUSED, DELAY_PREFIX, DELAY_TARGET, delay_target};
 use ottla_image::ClusterImage;
 use ottla_image::settings::SettingMap;
 
@@ -21,4 +21,16 @@ pub(super) fn check_delay_settings(
         false => fault.or_else(|| partition_mismatch(image, (name, partitions), target)),
     };
     why.map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::InvalidConfig, format!("Invalid delay topic: {why}."))))
+}
+
+/// A client that replaces all settings often does not know those of delay topics. Omitting the target therefore keeps
+/// all of them, and omitting the pause does not resume the delivery.
+pub(super) fn keep_delay_settings(current: &SettingMap, next: &mut SettingMap) {
+    if delay_target(current).is_none() {
+        return;
+    }
+    let kept = if next.contains_key(DELAY_TARGET) { DELAY_PAUSED } else { DELAY_PREFIX };
+    for (key, value) in current.iter().filter(|(key, _)| key.starts_with(kept)) {
+        next.entry(key.clone()).or_insert_with(|| value.clone());
+    }
 }

@@ -7,8 +7,10 @@ use super::levels::NodeLevels;
 use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::version::{
-    LEVEL_0_1, LEVEL_EPOCH_JUMPS, LEVEL_QUEUES, LEVEL_TIER_INDEXES, LEVEL_TOPIC_POLICIES, OTTLA_VERSION,
+    LEVEL_0_1, LEVEL_DELAY_PAUSE, LEVEL_EPOCH_JUMPS, LEVEL_QUEUES, LEVEL_TIER_INDEXES, LEVEL_TOPIC_POLICIES,
+    OTTLA_VERSION,
 };
+use ottla_config::queues::DELAY_PAUSED;
 use ottla_config::topic_policies::TOPIC_POLICIES;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
@@ -75,12 +77,14 @@ const DECOMPRESSION_LIMIT: GatedFeature = GatedFeature {
 };
 const POLICIES: GatedFeature =
     GatedFeature { broker_keys: &[TOPIC_POLICIES], ..row("topic policies", LEVEL_TOPIC_POLICIES) };
+const DELAY_PAUSE: GatedFeature =
+    GatedFeature { topic_keys: &[DELAY_PAUSED], ..row("a pause of delayed delivery", LEVEL_DELAY_PAUSE) };
 const DELAY_TOPICS: GatedFeature = GatedFeature { topic_keys: &["ottla.delay."], ..row("delay topics", LEVEL_QUEUES) };
 const SHARE_BACKOFF: GatedFeature =
     GatedFeature { broker_keys: &["ottla.share.backoff.ms"], ..row("back-off for share groups", LEVEL_QUEUES) };
 pub(crate) const EPOCH_JUMPS: GatedFeature = row("leader epoch jumps", LEVEL_EPOCH_JUMPS);
 
-/// Every gated feature.
+/// Every gated feature. A setting belongs to the first one that lists it.
 pub const GATED_FEATURES: &[GatedFeature] = &[
     ERASURE,
     TIERING,
@@ -93,6 +97,7 @@ pub const GATED_FEATURES: &[GatedFeature] = &[
     SCHEMA_VALIDATION,
     DECOMPRESSION_LIMIT,
     POLICIES,
+    DELAY_PAUSE,
     DELAY_TOPICS,
     SHARE_BACKOFF,
     EPOCH_JUMPS,

@@ -19,7 +19,7 @@ use ottla_admin::standby::{Takeover, TakeoverInquiry};
 use ottla_base::ids::{LeaderEpoch, Offset};
 use ottla_base::sabotage;
 use ottla_client::{Destination, KafkaClient, PartitionName, is_retriable};
-use ottla_config::queues::{DELAY_TARGET, delay_target};
+use ottla_config::queues::delay_target;
 use ottla_metadata::{ClusterImage, Failback, MirrorChange, MirrorDefinition, MirroredTopic, ResourceKind};
 
 /// A stop watches at most this many of the partitions that are still being copied.
@@ -76,7 +76,7 @@ impl DrainedStop {
             let advice =
                 match delay_routes(&link.parts.metadata.image(), link).into_iter().find(|(_, to)| *to == name.topic) {
                     Some((from, _)) => {
-                        format!(". At the source, also set retention.ms=-1 on {from} and remove {DELAY_TARGET}")
+                        format!(". At the source, also run `ottla topics pause-delivery {from}`")
                     }
                     None => String::new(),
                 };

@@ -5,6 +5,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
+use super::access::{made, note};
 use super::notices::{Area, Notices};
 use crate::link::MirrorLink;
 use crate::source::SourceView;
@@ -15,11 +16,13 @@ use ottla_base::error::ErrorCode;
 use ottla_client::{
     ClientError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, Destination, KafkaClient, is_retriable,
 };
-use ottla_config::queues::{DELAY_TARGET, delay_target};
+use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET, delay_target};
 use ottla_config::{Honoured, topic_row};
-use ottla_metadata::{MirroredTopic, ResourceKind, SettingMap};
+use ottla_metadata::{ClusterImage, Failback, MirroredTopic, ResourceKind, SettingMap};
 
 const ENCRYPT: &str = "ottla.encrypt";
+/// Starts the notes of the topics that had no `ottla.delay.target` at their failback, unlike the source's.
+const ENDED: &str = "Ended ";
 
 /// Changes the settings of the copies that differ.
 pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> Result<(), MirrorNotice> {
@@ -27,11 +30,19 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     let topics = MirroredTopic::existing(&image, &link.name);
     let topics: Vec<_> =
         topics.filter(|(it, note)| note.is_closed() && view.original(&it.name, note).is_ok()).collect();
-    for (name, wanted) in wanted(link, topics.iter().map(|(topic, _)| &*topic.name), &mut notices).await {
+    let names = Vec::from_iter(topics.iter().map(|(topic, _)| &*topic.name));
+    let mut all_wanted = wanted(link, names.iter().copied(), &mut notices).await;
+    if let Err(why) = withhold_ended_routes(link, &mut all_wanted, &mut notices).await {
+        notices.fail(None, why);
+        return notices.publish(link);
+    }
+    for (name, wanted) in all_wanted {
         let mut has = (*image.settings.of(ResourceKind::Topic, name)).clone();
-        has.retain(|key, _| {
-            let may_be_own = key.starts_with("ottla.") || is_of_the_tier(key);
-            is_copied(link, key) && (!may_be_own || wanted.iter().any(|it| it.contains_key(key)))
+        has.retain(|key, value| match key.as_str() {
+            // A pause from before a switchover must not outlast the switch back.
+            DELAY_PAUSED => is_failing_back(&image, name),
+            _ if may_be_own(link, key, value) => wanted.iter().any(|it| it.contains_key(key)),
+            _ => is_copied(link, key),
         });
         let altered = match wanted {
             Ok(wanted) => alter(local, ConfigResource::Topic(name.to_owned()), &has, &wanted).await,
@@ -40,6 +51,35 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
         altered.unwrap_or_else(|why| notices.fail(Some(name), why));
     }
     notices.publish(link)
+}
+
+/// Keeps a failback from restarting a delivery that this cluster may have ended just before it failed. Such a topic is
+/// noted until it has a target on both clusters or on neither.
+async fn withhold_ended_routes(
+    link: &MirrorLink,
+    all_wanted: &mut [(&str, Result<SettingMap, String>)],
+    notices: &mut Notices,
+) -> Result<(), String> {
+    let image = link.parts.metadata.image();
+    let mut ended = made(link, ENDED);
+    for (name, wanted) in all_wanted {
+        let Ok(wanted) = wanted else { continue };
+        let is_noted = ended.remove(&format!("{ENDED}{name}"));
+        let is_new =
+            delay_target(wanted).is_some() && delay_target(&image.settings.of(ResourceKind::Topic, name)).is_none();
+        if is_new && (is_noted || is_failing_back(&image, name)) {
+            wanted.remove(DELAY_TARGET);
+            ended.insert(format!("{ENDED}{name}"));
+            let why =
+                format!("{DELAY_TARGET} is not copied back: this cluster may have removed it before the failover");
+            notices.fail(Some(name), format!("{why}. Remove it at the source, or set it here"));
+        }
+    }
+    note(link, ENDED, ended.into_iter()).await
+}
+
+fn is_failing_back(image: &ClusterImage, topic: &str) -> bool {
+    image.topics.by_name(topic).is_some_and(|topic| Failback::running(image, topic).is_some())
 }
 
 /// The settings that the copies of these topics shall have.
@@ -119,6 +159,13 @@ async fn encrypted_topics(link: &MirrorLink) -> Result<BTreeSet<String>, ClientE
     };
     let answers = link.source.keys().await?.answers;
     Ok(answers.into_iter().flat_map(|(_, keys)| keys.topics).map(|topic| topic.name).collect())
+}
+
+/// True for a setting that is kept if the source lacks it. A target outside the mirror was never copied in either
+/// direction.
+fn may_be_own(link: &MirrorLink, key: &str, value: &str) -> bool {
+    let is_own_route = key == DELAY_TARGET && !is_of_mirror(link, value.trim());
+    is_copied(link, key) && (key == ENCRYPT || is_of_the_tier(key) || is_own_route)
 }
 
 fn is_of_mirror(link: &MirrorLink, topic: &str) -> bool {

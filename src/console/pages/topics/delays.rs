@@ -27,7 +27,7 @@ pub(super) async fn section(visit: &Visit, topic: &TopicDescription) -> Markup {
             (banner(Tone::Bad, "Delayed delivery has a problem", html! { p { "Cause: " (name(problem)) "." } }))
         }
         div.stats {
-            (stat("Delivers to", target, "when a record is due"))
+            (stat("Delivers to", target, if delay.paused { "the delivery is paused" } else { "when a record is due" }))
             (stat("Waiting", shown(delay.waiting.map(grouped)), hint("records that are not delivered yet")))
             (stat("Next due", shown(until_due), due_at))
             (stat("Lateness", shown(delay.lateness_ms.map(time_span)), hint("of the most overdue record")))
