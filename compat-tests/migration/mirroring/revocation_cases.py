@@ -185,3 +185,22 @@ def test_start_without_a_failback(work: Path) -> None:
         revoke(standby, "early")
         revoke(primary, "late")
         back.stop()
+
+
+def test_deletion_protection(work: Path) -> None:
+    """A topic that only the source protects is incomplete, until it is protected here or the check is turned off."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, _target, mirror):
+        for topic in ("protected", "excluded", "forced"):
+            source.create(topic)
+        theirs.ottla("policies", "create", "keep", "--topics", ".*", "--deletion-protection")
+        mirror.start()
+        mirror.await_notice("deletion protection", topic="protected")
+        mirror.await_unhealthy()
+        assert "topic forced: the source's policy keep" in mirror.stop("--force", "--topics", "forced")
+        mirror.begin_stop("--topics", "protected")
+        mirror.await_obstacle("deletion protection")
+        mirror.site.ottla("policies", "create", "own", "--topics", "protected", "--deletion-protection")
+        mirror.stop("--topics", "protected")
+        mirror.define("--alter", "topic.properties.exclude=ottla.topic.policies")
+        mirror.stop()

@@ -13,6 +13,8 @@ mod groups;
 mod notices;
 mod offset_guard;
 mod offset_writer;
+mod origins;
+mod protection;
 mod stop;
 mod topic_settings;
 mod topics;

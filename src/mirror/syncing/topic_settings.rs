@@ -7,6 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{made, note};
 use super::notices::{Area, Notices};
+use super::protection;
 use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_admin::jobs::KeysInquiry;
@@ -31,6 +32,7 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     let topics: Vec<_> =
         topics.filter(|(it, note)| note.is_closed() && view.original(&it.name, note).is_ok()).collect();
     let names = Vec::from_iter(topics.iter().map(|(topic, _)| &*topic.name));
+    protection::check(link, view, &names, &mut notices).await;
     let mut all_wanted = wanted(link, names.iter().copied(), &mut notices).await;
     if let Err(why) = withhold_ended_routes(link, &mut all_wanted, &mut notices).await {
         notices.fail(None, why);
