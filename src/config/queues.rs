@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::layers::Config;
 use super::table::{LaterGroupSettings, LaterTopicSettings, TopicSettings, group_row, topic_row};
-use ottla_base::ids::check_topic_name;
+use ottla_base::ids::{Offset, check_topic_name};
 
 /// The topic setting that makes a topic a delay topic.
 pub const DELAY_TARGET: &str = "ottla.delay.target";
@@ -25,6 +25,11 @@ pub struct DelaySettings {
 /// The target among a topic's own settings, if it has one.
 pub fn delay_target(own: &BTreeMap<String, String>) -> Option<&str> {
     own.get(DELAY_TARGET).map(|target| target.trim()).filter(|target| !target.is_empty())
+}
+
+/// The metadata to commit with `offset` in a delay topic's group, so that all records from there on are delivered.
+pub fn cursor_metadata_at(offset: Offset) -> String {
+    format!("1;{offset};-1")
 }
 
 /// The first back-off of a share group with these settings of its own, and the longest, in milliseconds.

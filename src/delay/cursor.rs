@@ -140,6 +140,7 @@ mod tests {
         );
         assert_eq!(cursor.span_of(12).unwrap().delivered, NO_KEY);
         assert_eq!(cursor.metadata(), "1;20;3;0,1000,1700000000000,7;12,0,-1,-1");
+        assert_eq!(DelayCursor::at(5).metadata(), ottla_config::queues::cursor_metadata_at(5));
         assert_eq!(cursor.within(0, 10).metadata(), "1;10;3;0,1000,1700000000000,7");
     }
 

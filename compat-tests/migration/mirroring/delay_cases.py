@@ -101,6 +101,45 @@ def test_cursor_beyond_the_copy(work: Path) -> None:
         assert target.values("orders") == [*before, "last"]
 
 
+def test_target_lags_behind_its_delay_topic(work: Path) -> None:
+    """The standby delivers what the source had delivered, because those copies have not reached it."""
+    with stage(work) as (source, target, mirror):
+        start_delivery(mirror)
+        mirror.pause("orders")
+        deliver(source, "second")
+        until("the source's cursor", lambda: source.position(GROUP, "later") == 2)
+        mirror.await_level("later")
+        await_round(mirror)
+        mirror.stop("--force")
+        deliver(target, "last")
+        assert target.values("orders") == ["first", "second", "last"]
+
+
+def test_standby_is_lost_during_the_failback(work: Path) -> None:
+    """The failback has truncated the target, and has rewound the cursor. The primary delivers again."""
+    theirs = site(work / "source")
+    with stage(work, theirs) as (source, target, mirror):
+        start_delivery(mirror)
+        mirror.stop("--force")
+        deliver(source, "diverged")
+        until("the source's cursor", lambda: source.position(GROUP, "later") == 2)
+        # The standby's cursor stays ahead of the primary's copy, so it is never copied.
+        target.write("later", value="x" * 100_000)
+        for _batch in range(5):
+            deliver(target, str(target.ends("later")) + "x" * 100_000)
+        theirs.ottla("configs", "set", "--cluster", "mirror.replication.throttled.rate=1")
+        back = reverse(mirror, theirs)
+        back.define("--alter", "fetch.max.bytes=1")
+        back.order("--failback", "--save", work / "diverged.jsonl")
+        mirror.site.node().kill()
+        theirs.node().stop()
+        theirs.node().start()
+        back.stop("--force")
+        mirror.site.node().start()
+        deliver(source, "last")
+        assert source.values("orders").count("first") == 1
+
+
 def await_round(mirror: Mirror) -> None:
     """Waits until the mirror has read the source's groups again."""
     for offset in (0, 1):

@@ -12,8 +12,9 @@ use ottla_admin::mirrors::FailbackPhase::{self, Erasing, Resetting, Saving, Trun
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_admin::standby::{Takeover, TakeoverInquiry};
 use ottla_base::error::ErrorCode;
-use ottla_base::ids::Offset;
+use ottla_base::ids::{DELAY_GROUP_PREFIX, Offset};
 use ottla_client::{Destination, GroupFamily, KafkaClient, PartitionName, StoredCommit};
+use ottla_config::queues::cursor_metadata_at;
 use ottla_metadata::{ClusterImage, Failback, MirrorEdit, MirroredTopic, Topic, edit_mirror};
 
 const GROUPS_AT_ONCE: usize = 256;
@@ -173,13 +174,17 @@ async fn rewind_groups(
                 |name| Some((*cuts.get(name)?).min(theirs.get(name).map_or(Offset::MAX, |it| it.offset.max(0))));
             let own = own?;
             // Setting the start offset also makes a share group forget its acknowledgements of diverged records.
-            let is_due = |to: Offset, at: Offset| to < at || (group.family == GroupFamily::Share && at >= 0);
+            // Likewise, a delay topic forgets the deliveries that are truncated from its target.
+            let is_cursor = group.id.starts_with(DELAY_GROUP_PREFIX);
+            let is_due =
+                |to: Offset, at: Offset| to < at || ((group.family == GroupFamily::Share || is_cursor) && at >= 0);
             let ahead = own.iter().filter_map(|(name, it)| {
                 Some((name.clone(), limit(name).filter(|to| is_due(*to, it.offset))?.min(it.offset)))
             });
             let offsets: BTreeMap<PartitionName, Offset> = ahead.collect();
             let commit = |(name, offset): (&PartitionName, &Offset)| {
-                (name.clone(), StoredCommit { offset: *offset, ..StoredCommit::default() })
+                let metadata = if is_cursor { cursor_metadata_at(*offset) } else { String::new() };
+                (name.clone(), StoredCommit { offset: *offset, metadata, ..StoredCommit::default() })
             };
             let codes = match group.family {
                 _ if offsets.is_empty() => continue,

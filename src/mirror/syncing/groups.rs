@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures_util::future::join_all;
 
 use super::access::has_stopped_all;
+use super::delay_cursors::{HeldCursors, TopicCursors};
 use super::ends::known_ends;
 use super::notices::{Area, Notices};
 use super::offset_guard::OffsetGuard;
@@ -19,10 +20,11 @@ use crate::link::MirrorLink;
 use crate::source::SourceView;
 use ottla_admin::mirrors::MirrorNotice;
 use ottla_base::error::ErrorCode;
+use ottla_base::ids::DELAY_GROUP_PREFIX;
 use ottla_base::phrases::counted;
 use ottla_base::sabotage;
 use ottla_client::migration::share_positions;
-use ottla_client::{ConfigResource, ConfigSource, GroupFamily, KafkaClient, StoredCommits};
+use ottla_client::{ConfigResource, ConfigSource, GroupFamily, GroupListing, KafkaClient, StoredCommits};
 use ottla_metadata::{MirroredTopic, ResourceKind};
 
 const GROUPS_AT_ONCE: usize = 64;
@@ -36,6 +38,7 @@ pub struct GroupCopier {
     /// The ids of the copies. The offsets of one that is made anew have gone with it.
     topics: BTreeSet<u128>,
     guard: OffsetGuard,
+    cursors: HeldCursors,
 }
 
 impl GroupCopier {
@@ -50,7 +53,7 @@ impl GroupCopier {
         }
         let mut notices = Notices::of(Area::Groups);
         self.guard.begin_round(&copied_topics(link));
-        match self.read(link, round, &mut notices).await {
+        match self.read(link, local, round, &mut notices).await {
             Ok(_) => self.write(link, local, round, &mut notices).await,
             Err(why) => {
                 self.note_outage();
@@ -92,10 +95,12 @@ impl GroupCopier {
     }
 
     /// Fails if a group has committed for a stopping topic since the last copy.
-    pub async fn check_unmoved(&mut self, link: &MirrorLink) -> Result<(), MirrorNotice> {
+    pub async fn check_unmoved(&mut self, link: &MirrorLink, local: &KafkaClient) -> Result<(), MirrorNotice> {
         let mut notices = Notices::of(Area::Groups);
-        let moved =
-            self.read(link, GroupRound::Last, &mut notices).await.map_err(|why| Area::Groups.error(None, why))?;
+        let moved = self
+            .read(link, local, GroupRound::Last, &mut notices)
+            .await
+            .map_err(|why| Area::Groups.error(None, why))?;
         let moved = moved.filter(|_| !sabotage::on(sabotage::LastOffsetsUncopied));
         let moved = moved
             .map(|group| about(&group, "still committing offsets at the source: stop the group's consumers".into()));
@@ -122,15 +127,11 @@ impl GroupCopier {
     async fn read(
         &mut self,
         link: &MirrorLink,
+        local: &KafkaClient,
         round: GroupRound,
         notices: &mut Notices,
     ) -> Result<Option<String>, String> {
-        let mut listings = link.source.list_groups().await?;
-        listings.retain(|listing| link.settings.copies_group(&listing.id));
-        // A list also lacks the groups whose coordinator is away: only that can tell whether one is deleted.
-        let listed: BTreeSet<String> = listings.iter().map(|listing| listing.id.clone()).collect();
-        listings
-            .extend(self.groups.values().filter(|it| !listed.contains(&it.listing.id)).map(|it| it.listing.clone()));
+        let (listings, listed) = self.list(link).await?;
         let mut topics = copied_topics(link);
         let stable = topics.iter().filter(|(_, note)| round == GroupRound::Last && note.is_stopping());
         let stable: BTreeSet<String> = stable.map(|(name, _)| name.clone()).collect();
@@ -166,6 +167,12 @@ impl GroupCopier {
             };
             commits.retain(|name, commit| commit.offset >= 0 && topics.contains_key(&name.topic));
             let mut seen = SeenGroup { listing: listing.clone(), ..seen.unwrap_or_else(|| SeenGroup::new(listing)) };
+            if let Some(topic) = id.strip_prefix(DELAY_GROUP_PREFIX) {
+                let cursors = TopicCursors { topic, newest: &mut commits, released: &seen.commits };
+                if Box::pin(self.cursors.hold_back(link, local, cursors, round)).await && stable.contains(topic) {
+                    notices.fail(Some(topic), "the records that the source has delivered are not all copied yet");
+                }
+            }
             seen.written.retain(|name, _| topics.contains_key(&name.topic));
             if seen.written.keys().any(|name| !commits.contains_key(name)) {
                 seen.settled = None;
@@ -182,6 +189,17 @@ impl GroupCopier {
             self.groups.insert(id, SeenGroup { commits, ..seen });
         }
         Ok(moved)
+    }
+
+    /// The groups whose offsets are requested, and the IDs of those that the source lists now.
+    async fn list(&self, link: &MirrorLink) -> Result<(Vec<GroupListing>, BTreeSet<String>), String> {
+        let mut listings = link.source.list_groups().await?;
+        listings.retain(|listing| link.settings.copies_group(&listing.id));
+        // A list also lacks the groups whose coordinator is away: only that can tell whether one is deleted.
+        let listed: BTreeSet<String> = listings.iter().map(|listing| listing.id.clone()).collect();
+        listings
+            .extend(self.groups.values().filter(|it| !listed.contains(&it.listing.id)).map(|it| it.listing.clone()));
+        Ok((listings, listed))
     }
 
     /// Commits what has changed, and at a stop all. Offsets are also renewed before they could expire.

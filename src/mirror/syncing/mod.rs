@@ -4,6 +4,7 @@
 //! Invariant: every step may be repeated, cut short, or taken by two brokers at once.
 
 mod access;
+mod delay_cursors;
 mod divergence;
 mod ends;
 mod erasures;
@@ -226,7 +227,7 @@ impl MirrorSyncer<'_> {
         self.topics.follow(link, &view, &goals.definition).await?;
         let again = source_ends(link, &stop::partitions(link, false)?, Visible::Everything).await?;
         self.stop.check(link, (&again, &stable, &copied))?;
-        self.groups.check_unmoved(link).await?;
+        self.groups.check_unmoved(link, &self.local).await?;
         stop::promote(link, &again, false).await
     }
 }
