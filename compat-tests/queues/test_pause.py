@@ -79,3 +79,18 @@ def test_alter_configs_keeps_an_omitted_target(site: Site) -> None:
     assert admin_requests.own_settings(site.bootstrap, "later") == {TARGET: "orders", PAUSED: "true"}
     replace_settings(site, {TARGET: ""})
     until("the delivery has ended", lambda: overview(site) == {})
+
+
+def test_a_share_group_cannot_take_the_name_of_the_progress_group(site: Site) -> None:
+    create(site, "orders")
+    create(site, "later")
+    assert produce(site, [record("direct")], "orders") == []
+    site.ottla("configs", "set", "--group", GROUP, "share.auto.offset.reset=earliest")
+    with closing(ShareConsumer({**site.kafka(), "group.id": GROUP, "log_level": 0})) as consumer:
+        consumer.subscribe(["orders"])
+        with pytest.raises(KafkaException, match="GROUP_AUTHORIZATION_FAILED"):
+            until("a record", lambda: consumer.poll(0.1))
+    site.ottla("configs", "set", "--topic", "later", f"{TARGET}=orders")
+    assert produce(site, [record("due", 0)]) == []
+    with closing(Reader(site)) as reader:
+        assert reader.values(2) == ["direct", "due"]

@@ -64,6 +64,16 @@ pub(crate) fn check_group(ctx: &Context, group: &str) -> Result<(), ApiError> {
     if is_used { Err(ApiError::new(ErrorCode::GroupAuthorizationFailed, why)) } else { Ok(()) }
 }
 
+/// Rejects a member, or a share group, in a group that a delay topic uses now or may use later. Unlike offsets, which a
+/// restore commits before it sets the target, either one would keep the delivery from committing its cursor.
+pub(crate) fn check_membership(ctx: &Context, group: &str) -> Result<(), ApiError> {
+    if !group.starts_with(DELAY_GROUP_PREFIX) || ctx.principal.is_service() {
+        return Ok(());
+    }
+    let why = format!("Group IDs that start with {DELAY_GROUP_PREFIX} are reserved for delay topics.");
+    Err(ApiError::new(ErrorCode::GroupAuthorizationFailed, why))
+}
+
 /// Rejects a client's use of the transactional IDs of deliveries.
 pub(crate) fn check_transactional_id(ctx: &Context, id: &str) -> Result<(), ErrorCode> {
     let is_reserved = id.starts_with(DELAY_GROUP_PREFIX) && !ctx.principal.is_service();

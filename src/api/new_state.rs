@@ -7,7 +7,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::context::Context;
-use crate::delay_topics::{check_group, check_transactional_id};
+use crate::delay_topics::{check_group, check_membership, check_transactional_id};
 use crate::offset_commits::CheckedOffsets;
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::ids::{ProducerId, TopicIdPartition};
@@ -81,12 +81,12 @@ pub(crate) async fn admit_member(
     if !state.is_ample() && (is_new || offered_bytes > USUAL_OFFER_BYTES) {
         admit(ctx, state, "group members", MEMBER_BYTES + offered_bytes)?;
     }
-    if is_new { admit_group(ctx, group).await } else { check_group(ctx, group) }
+    if is_new { admit_group(ctx, group).await } else { check_membership(ctx, group) }
 }
 
 /// Rejects a request that would create `group` if there is no memory for it.
 pub(crate) async fn admit_group(ctx: &Context, group: &str) -> Result<(), ApiError> {
-    check_group(ctx, group)?;
+    check_membership(ctx, group)?;
     let state = &ctx.services.env.memory().groups;
     if state.is_ample() {
         return Ok(());

@@ -15,6 +15,7 @@ use crate::cursor::DelayCursor;
 use crate::schedule::{DeliveryStep, Schedule};
 use ottla_admin::delays::DelayedPartition;
 use ottla_base::env::{BoxFuture, Env};
+use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, WallMillis, delay_group};
 use ottla_base::sabotage::{DelaySabotage, on_in_delay};
 use ottla_client::{
@@ -162,18 +163,21 @@ impl Delivery {
         let (source, group) = (self.source(), delay_group(self.partition.topic()));
         let id = format!("{group}.{}", source.partition);
         let producer = TransactionalProducer::begin(&self.client, id, self.transaction_timeout).await?;
-        let stored = stable_offset(&self.client, &group, &source).await?;
+        let foreign = |what: &str| {
+            format!(
+                "group {group} {what}. Set retention.ms and retention.bytes to -1, remove ottla.delay.target, delete \
+                 the group, and set ottla.delay.target again. All records in the topic are then delivered"
+            )
+        };
+        let stored = match stable_offset(&self.client, &group, &source).await {
+            Err(why) if why.code() == ErrorCode::GroupIdNotFound => return Err(foreign("is a share group")),
+            stored => stored?,
+        };
         let cursor = match stored.offset {
             ..0 => Some(DelayCursor::at(0)),
             lowest => DelayCursor::parse(lowest, &stored.metadata),
         };
-        let foreign = || {
-            format!(
-                "group {group} has an offset that was not committed by delayed delivery. Remove ottla.delay.target, \
-                 delete the group, and set ottla.delay.target again"
-            )
-        };
-        Ok((producer, cursor.ok_or_else(foreign)?))
+        Ok((producer, cursor.ok_or_else(|| foreign("has an offset that was not committed by delayed delivery"))?))
     }
 
     /// After an unclean election or a restore, offsets that the cursor covers may hold other records.
