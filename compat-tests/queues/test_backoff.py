@@ -47,6 +47,13 @@ def worker(site: Site, succeeds: Callable[[int], bool], *settings: str) -> Itera
     """A member of the group `workers`, which has these settings, on the new topic `jobs`."""
     create(site, "jobs")
     site.ottla("configs", "set", "--group", "workers", "share.auto.offset.reset=earliest", *settings)
+    with joined(site, succeeds) as member:
+        yield member
+
+
+@contextmanager
+def joined(site: Site, succeeds: Callable[[int], bool]) -> Iterator[Worker]:
+    """A further member of that group."""
     options = {"group.id": "workers", "share.acknowledgement.mode": "explicit", "log_level": 0}
     with closing(ShareConsumer({**site.kafka(), **options})) as consumer:
         consumer.subscribe(["jobs"])
@@ -88,6 +95,21 @@ def test_records_pass_one_that_keeps_failing(site: Site) -> None:
         assert produce(site, [record("after the restart")], "jobs") == []
         member.work_until(lambda: len(member.accepted) == 100_001)
         assert len(member.failures) == 1 and retries(site)["waiting"] == 1
+
+
+def test_a_wait_outlasts_the_members(site: Site) -> None:
+    """Each worker leaves after three quarters of the back-off at most, and the group is empty in between."""
+    with worker(site, lambda _: False, "ottla.share.backoff.ms=8000") as first:
+        assert produce(site, [record("fails once")], "jobs") == []
+        first.work_until(lambda: bool(first.failures))
+        until("the wait", lambda: (first.work(), retries(site)["waiting"])[1] == 1)
+    for _worker in range(4):
+        with joined(site, lambda _: True) as member:
+            leaves_at = time.monotonic() + 6
+            member.work_until(lambda: bool(member.accepted) or time.monotonic() > leaves_at)  # noqa: B023
+        if member.accepted:
+            break
+    assert member.accepted and time.monotonic() - first.failures[0][1] >= 8
 
 
 def test_discarded_records_are_reported(site: Site) -> None:

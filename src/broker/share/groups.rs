@@ -3,7 +3,7 @@
 //!
 //! Invariants: there is one [`HostedSharePartition`] at most for a group and a partition. When a member leaves, its
 //! records are free at once. Mutexes are locked one at a time, except that a share partition's is locked under that of
-//! the map.
+//! the map, and that of the suspended waits under a share partition's.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::dead_letters::DeadLetterWriter;
 use super::hosted::HostedSharePartition;
 use super::persister::SharePersister;
-use super::retries::{DiscardedRecords, PartitionRetries};
+use super::retries::{DiscardedRecords, PartitionRetries, SuspendedWaits};
 use super::sessions::{ShareMemberId, ShareSessions};
 use crate::handles::BrokerHandles;
 use crate::internal_topics::TopicCreator;
@@ -42,6 +42,7 @@ pub struct ShareGroups {
     pub(super) persister: Arc<SharePersister>,
     pub(super) dead_letters: DeadLetterWriter,
     pub(super) discarded: DiscardedRecords,
+    pub(super) suspended: SuspendedWaits,
     /// The origin of the times of locks.
     born: Instant,
     pub sessions: Mutex<ShareSessions>,
@@ -83,6 +84,7 @@ impl ShareGroups {
             persister: Arc::clone(persister),
             dead_letters: DeadLetterWriter::new(handles, topics),
             discarded: DiscardedRecords::new(),
+            suspended: SuspendedWaits::default(),
             born: handles.env.now(),
             sessions: Mutex::default(),
             session_ended: Notify::new(),
@@ -205,7 +207,10 @@ impl ShareGroups {
         };
         let mut loaded =
             SharePartition::load(start, &stored.batches, stored.start).ok_or(ErrorCode::UnknownServerError)?;
-        settings.backoff.begin(&mut loaded, self.elapsed_ms());
+        match self.suspended.take(&hosted.key, hosted.leader_epoch) {
+            Some(waits) => settings.backoff.resume(&mut loaded, &waits),
+            None => settings.backoff.begin(&mut loaded, self.elapsed_ms()),
+        }
         Ok((loaded, stored.state_epoch))
     }
 

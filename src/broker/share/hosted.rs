@@ -264,6 +264,9 @@ impl HostedSharePartition {
             if !state.is_abandoned || is_busy {
                 return;
             }
+            if let Some(waits) = state.records().and_then(|records| ShareBackoff::waits(records)) {
+                groups.suspended.keep(&self.key, self.leader_epoch, waits);
+            }
             state.close(ErrorCode::NotLeaderOrFollower);
         }
         groups.remove_closed(self);

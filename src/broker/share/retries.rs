@@ -1,7 +1,7 @@
 //! The records of share groups that wait for a retry, and those that have run out of retries.
 //!
-//! Invariant: the counts of discarded records outlast their share partitions, which close when a group's last member
-//! leaves. That is often the moment at which someone looks.
+//! Invariant: the counts of discarded records and the ends of waits outlast their share partitions, which close when a
+//! group's last member leaves. Otherwise, workers that run for less time than the back-off would never get a retry.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -12,8 +12,9 @@ use parking_lot::Mutex;
 use crate::audit_limit::AuditLimit;
 use ottla_admin::delays::ShareRetries;
 use ottla_base::env::Env;
-use ottla_base::ids::{PartitionIndex, TopicName};
+use ottla_base::ids::{LeaderEpoch, PartitionIndex, TopicName};
 use ottla_coordinator::share::SharePartitionKey;
+use ottla_partitions::share::BackoffWaits;
 
 const PARTITIONS_MAX: usize = 10_000;
 const WARNING_PERIOD: Duration = Duration::from_secs(10);
@@ -31,6 +32,26 @@ pub struct PartitionRetries {
 pub(super) struct DiscardedRecords {
     counts: Mutex<BTreeMap<SharePartitionKey, PartitionRetries>>,
     warnings: AuditLimit,
+}
+
+/// The waits of the share partitions that are closed, each with the leader epoch in which it was served.
+#[derive(Default)]
+pub(super) struct SuspendedWaits(Mutex<BTreeMap<SharePartitionKey, (LeaderEpoch, BackoffWaits)>>);
+
+impl SuspendedWaits {
+    /// At the limit, another share partition is forgotten, and its waits start again.
+    pub(super) fn keep(&self, key: &SharePartitionKey, leader_epoch: LeaderEpoch, waits: BackoffWaits) {
+        let mut all = self.0.lock();
+        if all.len() >= PARTITIONS_MAX {
+            all.pop_first();
+        }
+        all.insert(key.clone(), (leader_epoch, waits));
+    }
+
+    /// `None` if another leader may have delivered the records in the meantime.
+    pub(super) fn take(&self, key: &SharePartitionKey, leader_epoch: LeaderEpoch) -> Option<BackoffWaits> {
+        self.0.lock().remove(key).filter(|(epoch, _)| *epoch == leader_epoch).map(|(_, waits)| waits)
+    }
 }
 
 impl PartitionRetries {

@@ -5,6 +5,8 @@
 //!
 //! Invariant: the end of a wait is not stored. A new leader begins each wait again, so a record is late, not early.
 
+use ottla_base::ids::Offset;
+
 /// No new records are delivered while so many wait. It bounds the stored state, and the damage of a long outage.
 pub(super) const WAITING_MAX: i64 = 10_000;
 /// The stored delivery count of finished records. Of two states, the share coordinator keeps the higher count.
@@ -16,6 +18,10 @@ pub struct ShareBackoff {
     pub first_ms: u64,
     pub max_ms: u64,
 }
+
+/// The first and last offset of each range of records that waits, and the end of its wait.
+#[derive(Clone, Default, Debug)]
+pub struct BackoffWaits(pub(super) Vec<(Offset, Offset, u64)>);
 
 /// The back-off of a share partition, and what follows from it.
 #[derive(Clone, Copy, Default, Debug)]

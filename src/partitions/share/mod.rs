@@ -10,7 +10,7 @@ mod backoff;
 mod requests;
 mod share_partition;
 
-pub use backoff::ShareBackoff;
+pub use backoff::{BackoffWaits, ShareBackoff};
 pub use ottla_base::delivery::{DeliveryBatch, DeliveryState};
 pub use ottla_base::spans::Spans;
 pub use requests::{

@@ -18,7 +18,7 @@
 
 use std::sync::Arc;
 
-use super::backoff::{BackoffState, FINISHED_COUNT, ShareBackoff, WAITING_MAX};
+use super::backoff::{BackoffState, BackoffWaits, FINISHED_COUNT, ShareBackoff, WAITING_MAX};
 use super::requests::{
     AcknowledgeType, Acknowledgement, AcquireRequest, Acquired, AcquiredRange, DeadLetters, DeliveryLimits,
     GiveUpReason, NextRead,
@@ -558,6 +558,28 @@ impl ShareBackoff {
             partition.records.change(first, last, |known| Some(self.delay(known?.clone(), Some(now_ms))));
         }
         partition.move_start();
+    }
+
+    /// As [`ShareBackoff::begin`], for a share partition that this leader has served before. Only the records in
+    /// `waits` wait, and they do so until the same times.
+    pub fn resume(self, partition: &mut SharePartition, waits: &BackoffWaits) {
+        partition.backoff.rule = self;
+        for &(first, last, until_ms) in &waits.0 {
+            partition.records.change(first, last, |known| {
+                let known = known?;
+                let waits_until_ms = (known.is_free() && known.count > 0).then_some(until_ms);
+                Some(Tracked { waits_until_ms, ..known.clone() })
+            });
+        }
+        partition.move_start();
+    }
+
+    /// The waits to resume when a share partition is loaded again. `None` if no record would begin a wait then.
+    pub fn waits(partition: &SharePartition) -> Option<BackoffWaits> {
+        let is_retried = |known: &Tracked| known.waits_until_ms.is_some() || (known.is_free() && known.count > 0);
+        let has_retries = partition.backoff.rule.is_on() && partition.records.iter().any(|(.., it)| is_retried(it));
+        let waits = partition.records.iter().filter_map(|(first, last, it)| Some((first, last, it.waits_until_ms?)));
+        has_retries.then(|| BackoffWaits(waits.collect()))
     }
 
     /// Applies this back-off to the waits that begin from now on.

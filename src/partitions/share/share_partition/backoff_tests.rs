@@ -77,3 +77,18 @@ fn an_expired_lock_and_a_new_leader_wait_but_a_member_that_leaves_does_not() {
     partition.release("a", &LIMITS);
     assert_eq!(fetch(&mut partition, 1, 36_000), [0]);
 }
+
+#[test]
+fn waits_end_at_the_same_time_after_the_same_leader_loads_them_again() {
+    let stored = [DeliveryBatch { first: 0, last: 0, state: DeliveryState::Available, count: 1 }];
+    let reload = |before: &SharePartition| {
+        let mut partition = SharePartition::load(0, &stored, 0).unwrap();
+        BACKOFF.resume(&mut partition, &ShareBackoff::waits(before).unwrap());
+        partition
+    };
+    assert!(ShareBackoff::waits(&load(&[])).is_none());
+    let mut partition = reload(&load(&stored));
+    assert_eq!((fetch(&mut partition, 1, 999), partition.deadline_ms()), (vec![], Some(1000)));
+    partition.expire(&LIMITS, 1000);
+    assert_eq!(fetch(&mut reload(&partition), 1, 1000), [0], "a wait that has ended does not start again");
+}
