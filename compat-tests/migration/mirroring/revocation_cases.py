@@ -140,6 +140,10 @@ def test_password_changed_before_the_failure(work: Path) -> None:
         assert not accepts(primary, "leaked", "first-password")
         back.begin_stop()
         back.await_obstacle("password for leaked is not copied back")
+        primary.ottla("users", "delete", "leaked", "--yes")
+        standby.ottla("users", "set", "rotated", given=b"third-password\n")
+        until("another round", lambda: accepts(primary, "rotated", "third-password"))
+        assert not accepts(primary, "leaked", "first-password")
         standby.ottla("users", "set", "leaked", given=b"third-password\n")
         back.stop()
         assert accepts(primary, "leaked", "third-password")
@@ -185,6 +189,37 @@ def test_start_without_a_failback(work: Path) -> None:
         revoke(standby, "early")
         revoke(primary, "late")
         back.stop()
+
+
+def test_start_without_a_failback_by_a_used_mirror(work: Path) -> None:
+    """The primary's mirror exists from an earlier switchover."""
+    with standby_of(work, "early", "leaked") as (primary, standby, mirror):
+        mirror.stop()
+        back = reverse(mirror, primary)
+        back.order("--failback")
+        back.stop()
+        mirror.order("--failback")
+        mirror.stop("--force")
+        revoke(primary, "early")
+        primary.ottla("users", "set", "leaked", given=b"second-password\n")
+        mirror.source.delete("orders")
+        back.order("--start")
+        back.await_notice("User:early")
+        back.await_notice("password for leaked is not copied back")
+        assert "early" not in access(primary) and not accepts(primary, "leaked", "first-password")
+
+
+def test_failback_after_the_mirror_was_recreated(work: Path) -> None:
+    """The new mirror knows nothing of the user that the standby has deleted in between."""
+    with standby_of(work, "late") as (primary, standby, mirror):
+        mirror.stop()
+        mirror.order("--delete")
+        revoke(standby, "late")
+        mirror.define()
+        back = reverse(mirror, primary)
+        back.order("--failback")
+        back.await_notice("may have deleted late")
+        back.await_notice("User:late")
 
 
 def test_deletion_protection(work: Path) -> None:

@@ -31,7 +31,8 @@ def has_tier(node: SingleNode) -> bool:
 
 def topic(node: SingleNode, name: str, **settings: str) -> None:
     """A topic with three records, which is tiered if the node has a tier."""
-    create(node, name, {**(TIERED if has_tier(node) else {}), **{k.replace("_", "."): v for k, v in settings.items()}})
+    own = {key.replace("_", "."): value for key, value in settings.items()}
+    create(node, name, {**(TIERED if has_tier(node) else {}), **own}, "--if-not-exists")
     write(node, name)
 
 

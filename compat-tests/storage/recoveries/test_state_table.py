@@ -144,10 +144,10 @@ def cutover(scenario: Scenario) -> SingleNode:
 
 
 def failback(scenario: Scenario) -> SingleNode:
-    """All state is created at the standby, after the failover."""
+    """All state is created at the standby, after the failover. An erasure is repeated only for a copied topic."""
     primary = scenario.started("primary")
     standby = scenario.started("standby")
-    online(primary, "topics", "create", "first")
+    online(primary, "topics", "create", "erased")
     scenario.mirror(primary, standby, "--start")
     scenario.stop(standby)
     scenario.put(standby)

@@ -46,6 +46,9 @@ impl HeldCursors {
             return false;
         }
         let changed = newest.iter().filter(|(name, cursor)| name.topic == topic && released.get(*name) != Some(cursor));
+        // A partition that the target lacks has delivered nothing.
+        let partitions = image.topics.by_name(target).map_or(usize::MAX, |it| it.partitions.len());
+        let changed = changed.filter(|(name, _)| usize::try_from(name.partition).is_ok_and(|index| index < partitions));
         let changed = Vec::from_iter(changed.map(|(name, cursor)| (name.clone(), cursor.clone())));
         let target_of = |name: &PartitionName| PartitionName::new(target, name.partition);
         let targets = Vec::from_iter(changed.iter().filter(|_| is_copied).map(|(name, _)| target_of(name)));

@@ -4,6 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::access::{REVOKED, UNFINISHED};
+use super::ends::known_ends;
 use super::notices::{Area, Notices};
 use super::{access, divergence, erasures, origins, topic_settings};
 use crate::link::MirrorLink;
@@ -158,6 +159,8 @@ async fn rewind_groups(
     notices: &mut Notices,
 ) -> Result<(), String> {
     let (groups, stable) = (local.list_groups().await?, Default::default());
+    let ends = known_ends(local, &Vec::from_iter(cuts.keys().cloned())).await;
+    let has_diverged = cuts.iter().any(|(name, cut)| ends.get(name).is_none_or(|end| end > cut));
     for groups in groups.chunks(GROUPS_AT_ONCE) {
         let (own, theirs) =
             (local.commits_of_groups(groups, &stable).await, link.source.commits_of_groups(groups, &stable).await);
@@ -176,8 +179,8 @@ async fn rewind_groups(
             // Setting the start offset also makes a share group forget its acknowledgements of diverged records.
             // Likewise, a delay topic forgets the deliveries that are truncated from its target.
             let is_cursor = group.id.starts_with(DELAY_GROUP_PREFIX);
-            let is_due =
-                |to: Offset, at: Offset| to < at || ((group.family == GroupFamily::Share || is_cursor) && at >= 0);
+            let is_reset = group.family == GroupFamily::Share || (is_cursor && has_diverged);
+            let is_due = |to: Offset, at: Offset| to < at || (is_reset && at >= 0);
             let ahead = own.iter().filter_map(|(name, it)| {
                 Some((name.clone(), limit(name).filter(|to| is_due(*to, it.offset))?.min(it.offset)))
             });

@@ -19,6 +19,8 @@ use ottla_metadata::{ClusterImage, MirrorDefinition, MirroredTopic, ProducerIdSp
 
 /// The note which says that [`note_once`] has run.
 const CHECKED: &str = "OriginsChecked";
+/// The note which says that the others begin after an earlier mirror was deleted.
+const INCOMPLETE: &str = "HistoryIncomplete";
 
 /// Notes the ACLs and users that an earlier mirror may have copied. It must run before the first topic is created.
 pub async fn note_once(link: &MirrorLink) -> Result<(), String> {
@@ -36,48 +38,66 @@ pub async fn note_once(link: &MirrorLink) -> Result<(), String> {
         topics.iter().any(|note| note.source_id != 0 && note.id != note.source_id)
     };
     let mut notes = if has_mirrored_before { of_unknown_origin(link, local).await? } else { Vec::new() };
-    if !has_mirrored_before && !topics.is_empty() {
-        // That version recorded no salts, and forgot the super users that the source had deleted.
-        let handed_over = made(link, HANDED_OVER);
-        for (user, own) in local_users(link) {
-            if handed_over.contains(&format!("{HANDED_OVER}{user}")) {
-                notes.push(SeenSalts::of(None, Some(&own)).note(&user));
-            } else if is_super_user(link, &own.user) {
-                notes.push(SeenSalts::of(None, None).note(&user));
-            }
+    notes.extend(has_mirrored_before.then(|| INCOMPLETE.to_owned()));
+    let mut handed_over = made(link, HANDED_OVER);
+    // That version recorded no salts, forgot the super users that the source had deleted, and took over others.
+    for (user, own) in local_users(link).into_iter().filter(|_| !topics.is_empty()) {
+        let handover = format!("{HANDED_OVER}{user}");
+        let is_super = is_super_user(link, &own.user);
+        if !has_mirrored_before && (is_super || handed_over.contains(&handover)) {
+            notes.push(SeenSalts::of(None, Some(&own).filter(|_| handed_over.contains(&handover))).note(&user));
+        }
+        if is_super {
+            handed_over.remove(&handover);
         }
     }
     notes.extend(of_earlier_failover(link, local).await?);
+    note(link, HANDED_OVER, handed_over.into_iter()).await?;
     notes.push(CHECKED.to_owned());
     add_notes(link, notes).await
+}
+
+/// Runs before a mirror that copies no topic creates one. The source may have taken over since [`note_once`].
+pub async fn note_before_start(link: &MirrorLink) -> Result<(), String> {
+    if MirroredTopic::existing(&link.parts.metadata.image(), &link.name).any(|(_, note)| note.is_closed()) {
+        return Ok(());
+    }
+    let local = &link.local_client().ok_or("the broker is shutting down")?;
+    add_notes(link, of_earlier_failover(link, local).await?).await
 }
 
 /// Takes over the history of the source's mirrors, whose notes are `copies`. From then on, this cluster follows what
 /// the source has changed since the failover, and keeps what it has revoked itself.
 pub async fn begin_failback(link: &MirrorLink, local: &KafkaClient, mut copies: Vec<String>) -> Result<(), String> {
+    add_notes(link, of_history(link, local, &mut copies).await?).await?;
+    // Brokers may authenticate as a super user, so only the mirror that has created one may change it.
+    let own_users = local_users(link);
+    copies.retain(|note| own_users.get(unmarked(note)).is_none_or(|own| !is_super_user(link, &own.user)));
+    access::take_back(link, local, copies).await
+}
+
+/// The notes that follow from the `copies` of the source's mirrors. If there are none, it adds what they may have been.
+async fn of_history(link: &MirrorLink, local: &KafkaClient, copies: &mut Vec<String>) -> Result<Vec<String>, String> {
     let theirs = match SourceUsers::of(link).await? {
         SourceUsers::Listed(users) => users,
         SourceUsers::Unsupported | SourceUsers::Denied => BTreeMap::new(),
     };
-    let mut notes = Vec::new();
+    let is_incomplete = copies.is_empty() || copies.iter().any(|note| note == INCOMPLETE);
+    let mut notes = if is_incomplete { of_unknown_origin(link, local).await? } else { Vec::new() };
     if copies.is_empty() {
         // The source's mirror was deleted, so either cluster may have revoked whatever the other one has.
         let acls = if link.settings.acls.is_empty() { None } else { source_acls(link).await? };
         copies.extend(acls.iter().flatten().map(|acl| format!("{UNMATCHED}{acl}")));
         copies.extend(theirs.keys().map(|user| SeenSalts::of(None, None).note(user)));
-        notes = of_unknown_origin(link, local).await?;
     }
     let own_users = local_users(link);
-    for (user, seen) in password_history(link, &copies) {
+    for (user, seen) in password_history(link, copies) {
         notes.push(seen.note(&user));
         if own_users.get(&user).is_some_and(|own| seen.may_be_outdated(theirs.get(&user), own)) {
             notes.push(outdated_note(&user, theirs.get(&user)));
         }
     }
-    add_notes(link, notes).await?;
-    // Brokers may authenticate as a super user, so only the mirror that has created one may change it.
-    copies.retain(|note| own_users.get(unmarked(note)).is_none_or(|own| !is_super_user(link, &own.user)));
-    access::take_back(link, local, copies).await
+    Ok(notes)
 }
 
 /// If the source has taken over from this cluster, notes what both clusters had then. Copying its topics without a
@@ -85,7 +105,7 @@ pub async fn begin_failback(link: &MirrorLink, local: &KafkaClient, mut copies: 
 async fn of_earlier_failover(link: &MirrorLink, local: &KafkaClient) -> Result<Vec<String>, String> {
     let image = link.parts.metadata.image();
     let request = TakeoverInquiry { cluster_id: image.cluster_id.to_string() };
-    let Takeover { topics, copies, .. } = match link.source.ask(Destination::Any, &request).await {
+    let Takeover { topics, mut copies, .. } = match link.source.ask(Destination::Any, &request).await {
         Err(why) if why.lacks_facts() || !is_retriable(why.code()) => return Ok(Vec::new()),
         response => response?,
     };
@@ -94,12 +114,17 @@ async fn of_earlier_failover(link: &MirrorLink, local: &KafkaClient) -> Result<V
     if !topics.iter().any(|topic| is_known(KafkaUuid(topic.source_id))) {
         return Ok(Vec::new());
     }
-    let mut notes = revoked(&copies, &present(link, local).await?);
-    notes.retain(|note| note != REVOKED);
+    let mut notes = of_history(link, local, &mut copies).await?;
+    notes.extend(revoked(&copies, &present(link, local).await?).into_iter().filter(|note| note != REVOKED));
     let copied = BTreeSet::from_iter(copies.iter().map(|note| unmarked(note)));
     let acls = local_acls(local).await?.into_iter().map(|acl| acl.to_string());
     notes.extend(acls.filter(|acl| copied.contains(acl.as_str())).map(|acl| format!("{UNMATCHED}{acl}")));
-    notes.extend(password_history(link, &copies).iter().map(|(user, seen)| seen.note(user)));
+    // If the two histories disagree, either may be the older one, so no password that differs counts as intended.
+    let theirs = password_history(link, &copies);
+    let ours = SeenSalts::read(&made(link, SALTS));
+    let is_disputed = |user: &String| ours.get(user).zip(theirs.get(user)).is_some_and(|(ours, theirs)| ours != theirs);
+    let users = local_users(link).into_iter().filter(|(user, _)| is_disputed(user));
+    notes.extend(users.map(|(user, own)| SeenSalts::of(None, Some(&own)).note(&user)));
     Ok(notes)
 }
 

@@ -40,10 +40,12 @@ pub async fn copy(link: &MirrorLink, local: &KafkaClient, view: &SourceView) -> 
     }
     for (name, wanted) in all_wanted {
         let mut has = (*image.settings.of(ResourceKind::Topic, name)).clone();
-        has.retain(|key, value| match key.as_str() {
+        // A target outside the mirror was never copied in either direction.
+        let has_own_route = delay_target(&has).is_some_and(|target| !is_of_mirror(link, target));
+        has.retain(|key, _| match key.as_str() {
             // A pause from before a switchover must not outlast the switch back.
             DELAY_PAUSED => is_failing_back(&image, name),
-            _ if may_be_own(link, key, value) => wanted.iter().any(|it| it.contains_key(key)),
+            _ if may_be_own(link, key, has_own_route) => wanted.iter().any(|it| it.contains_key(key)),
             _ => is_copied(link, key),
         });
         let altered = match wanted {
@@ -163,11 +165,10 @@ async fn encrypted_topics(link: &MirrorLink) -> Result<BTreeSet<String>, ClientE
     Ok(answers.into_iter().flat_map(|(_, keys)| keys.topics).map(|topic| topic.name).collect())
 }
 
-/// True for a setting that is kept if the source lacks it. A target outside the mirror was never copied in either
-/// direction.
-fn may_be_own(link: &MirrorLink, key: &str, value: &str) -> bool {
-    let is_own_route = key == DELAY_TARGET && !is_of_mirror(link, value.trim());
-    is_copied(link, key) && (key == ENCRYPT || is_of_the_tier(key) || is_own_route)
+/// True for a setting that is kept if the source lacks it.
+fn may_be_own(link: &MirrorLink, key: &str, has_own_route: bool) -> bool {
+    let is_of_the_route = has_own_route && key.starts_with("ottla.delay.");
+    is_copied(link, key) && (key == ENCRYPT || is_of_the_tier(key) || is_of_the_route)
 }
 
 fn is_of_mirror(link: &MirrorLink, topic: &str) -> bool {

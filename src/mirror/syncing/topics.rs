@@ -58,7 +58,13 @@ impl TopicAdopter {
         });
         let mut adopted: Vec<SourceTopic> = grown.collect();
         let is_chosen = topic_filter(link, definition);
-        let new = new_topics(link, &image, (view, definition), &is_chosen, &mut notices);
+        let mut new = new_topics(link, &image, (view, definition), &is_chosen, &mut notices);
+        if !new.is_empty()
+            && let Err(why) = Box::pin(super::origins::note_before_start(link)).await
+        {
+            notices.fail(None, why);
+            new.clear();
+        }
         for name in self.hidden(link, view, &is_chosen).await {
             notices.fail(
                 Some(name),

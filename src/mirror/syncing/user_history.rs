@@ -47,6 +47,10 @@ impl SeenSalts {
         format!("{SALTS}{} {} {user}", self.source, self.own)
     }
 
+    pub fn knows_source(&self) -> bool {
+        self.source != UNKNOWN
+    }
+
     /// The same history for a mirror in the opposite direction.
     pub fn reversed(self) -> SeenSalts {
         SeenSalts { source: self.own, own: self.source }

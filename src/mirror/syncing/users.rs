@@ -73,7 +73,7 @@ impl UserCopier {
             Ok(SourceUsers::Listed(theirs)) => copy_users(link, choice, theirs, &mut notices).await,
             Ok(SourceUsers::Unsupported) => Ok(()),
             // The revocations of users that were copied earlier would go unnoticed.
-            Ok(SourceUsers::Denied) if !made(link, USER).is_empty() => {
+            Ok(SourceUsers::Denied) if !made(link, USER).is_empty() || has_compared(link) => {
                 Err(format!("{DENIED}. To skip users instead, use --alter to set users.exclude=.*"))
             }
             Ok(SourceUsers::Denied) => {
@@ -88,6 +88,11 @@ impl UserCopier {
         copied.unwrap_or_else(|why| notices.fail(None, why));
         notices.publish(link)
     }
+}
+
+/// True if the source has listed a user that this cluster has too.
+fn has_compared(link: &MirrorLink) -> bool {
+    SeenSalts::read(&made(link, SALTS)).values().any(SeenSalts::knows_source)
 }
 
 pub fn local_users(link: &MirrorLink) -> CredentialMap {
@@ -154,7 +159,7 @@ async fn retain_outdated(
 ) -> Result<BTreeSet<String>, String> {
     let noted = made(link, OUTDATED);
     let mut outdated = BTreeMap::new();
-    for (user, source) in theirs.iter().filter(|(user, source)| ours.get(*user).is_some_and(|own| own != *source)) {
+    for (user, source) in theirs.iter().filter(|(user, source)| ours.get(*user) != Some(*source)) {
         let exact = outdated_note(user, Some(source));
         if noted.contains(&exact) || noted.contains(&outdated_note(user, None)) {
             outdated.insert(user.clone(), exact);
