@@ -275,7 +275,7 @@ impl ValueLog {
         let spare = self.take_spare().map(|spare| path_in(&self.folder, spare, SPARE));
         let kind = if spare.is_some() { FileKind::Reused } else { FileKind::New };
         let salt = if sabotage::on(sabotage::SaltKept) { 0 } else { self.env.random_u64() as u32 };
-        let begun = self.begin(spare.as_ref().unwrap_or(&path), &file_header(kind as u32, number, salt));
+        let begun = self.begin(spare.as_ref().unwrap_or(&path), kind, &file_header(kind as u32, number, salt));
         if let (Err(_), Some(spare)) = (&begun, &spare) {
             // Nothing else would delete it before the next start.
             let _ = self.disk.remove(spare);
@@ -291,11 +291,16 @@ impl ValueLog {
         Ok(())
     }
 
-    fn begin(&self, path: &Path, header: &[u8]) -> Result<Arc<dyn DiskFile>, Failure> {
+    fn begin(&self, path: &Path, kind: FileKind, header: &[u8]) -> Result<Arc<dyn DiskFile>, Failure> {
         let file = self.disk.open(path, OpenMode::Write(self.options.direct)).map_err(failure)?;
         let mut appender = Appender::default();
         appender.seek(header.len() as u64, header);
         appender.flush(&*file).map_err(failure)?;
+        if kind == FileKind::Reused {
+            // A stale group that ended with the file would look like a damaged one that was appended.
+            let length = file.length().map_err(broken)?.next_multiple_of(BLOCK as u64);
+            file.set_length(length + BLOCK as u64).map_err(failure)?;
+        }
         file.sync().map_err(broken)?;
         Ok(file)
     }

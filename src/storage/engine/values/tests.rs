@@ -165,6 +165,24 @@ fn the_old_groups_of_a_spare_are_not_replayed_and_go_at_its_end() {
 }
 
 #[test]
+fn the_last_old_group_of_a_spare_is_not_taken_for_a_damaged_write() {
+    let root = tempfile::tempdir().unwrap();
+    let (log, _) = open(root.path(), None);
+    let first_block = [Bytes::from(vec![1; BLOCK - FILE_HEADER_BYTES - HEADER_BYTES - 1])];
+    log.append(&first_block, &[1]);
+    log.append(&[Bytes::from(vec![1; 300])], &[1]);
+    log.want_roll();
+    log.append(&[], &[2]);
+    fs::rename(path(root.path()), path_in(root.path(), 1, SPARE)).unwrap();
+    log.add_spare(1);
+    log.want_roll();
+    log.append(&first_block, &[3]);
+    let stored = StoredFile::open(&KernelDisk, root.path(), 3).unwrap();
+    let findings = stored.walk(0, true, &mut |_, _| Ok(())).unwrap();
+    assert_eq!(Vec::from_iter(findings.iter().map(|it| it.severity)), [Severity::Note]);
+}
+
+#[test]
 fn a_last_file_that_is_gone_is_told() {
     let root = tempfile::tempdir().unwrap();
     let refused = try_open(root.path(), Some(Position { file: 2, at: 16 }), true).err().unwrap().to_string();
