@@ -17,7 +17,7 @@ use ottla_base::ids::{BrokerId, KafkaUuid, PartitionIndex, TopicId, WallMillis};
 use ottla_base::meta_store::MetaStore;
 use ottla_image::brokers::Broker;
 use ottla_image::features::KRAFT_VERSION;
-use ottla_image::history::{History, recovered_ms_record};
+use ottla_image::history::{History, recovered_ms, recovered_ms_record};
 use ottla_image::partitions::{PartitionRegistration, directory};
 use ottla_image::record::MetadataRecord;
 use ottla_image::restored_producers::with_restored_producers;
@@ -30,9 +30,11 @@ pub const EPOCH_STRIDE: i32 = 1_000_000;
 /// The same for metadata offsets and producer IDs.
 const ID_STRIDE: i64 = 1 << 40;
 
-/// Counters also rise with the time since this moment (2026-01-01), so that a backup that is recovered a second time
-/// continues above its first recovery.
+/// Counters also rise with the time since the previous recovery, or else since this moment (2026-01-01), so that a
+/// backup that is recovered a second time continues above its first recovery.
 const CLOCK_START_MS: WallMillis = 1_767_225_600_000;
+/// About eight years, so that a wrong clock does not use up the epochs.
+const ELAPSED_MS_MAX: i64 = 1 << 38;
 
 /// One recovery.
 pub struct Recovery {
@@ -88,9 +90,18 @@ impl Recovery {
         next.map(|next| next.max(seconds)).ok_or_else(|| format!("cannot increase epoch {epoch}: it would overflow"))
     }
 
-    fn id_after(&self, id: i64) -> Result<i64, String> {
+    /// The clock alone would not do for a counter that an earlier recovery has raised above it.
+    fn elapsed_ms(&self, before: &ClusterImage) -> i64 {
+        self.now_ms.saturating_sub(recovered_ms(before).unwrap_or(CLOCK_START_MS)).clamp(0, ELAPSED_MS_MAX)
+    }
+
+    fn next_epoch(&self, epoch: i32, before: &ClusterImage) -> Result<i32, String> {
+        self.epoch_after(epoch.saturating_add((self.elapsed_ms(before) / 1000) as i32))
+    }
+
+    fn next_id(&self, id: i64, before: &ClusterImage) -> Result<i64, String> {
         let micros = self.now_ms.saturating_sub(CLOCK_START_MS).clamp(0, 1 << 42) * 1000;
-        id.checked_add(ID_STRIDE)
+        id.checked_add(ID_STRIDE + self.elapsed_ms(before) * 1000)
             .map(|next| next.max(micros))
             .ok_or_else(|| format!("cannot advance an ID counter past {id}: it would overflow"))
     }
@@ -107,7 +118,7 @@ impl Recovery {
                     MetadataRecord::RegisterBroker(Broker { fenced: true, shutting_down: None, ..broker })
                 }
                 MetadataRecord::Partition { topic, index, registration } => {
-                    let registration = self.partition(registration, before.features.has_elr())?;
+                    let registration = self.partition(registration, before)?;
                     MetadataRecord::Partition { topic, index, registration }
                 }
                 other if StateKind::of_record(&other).is_carried(RecoveryPath::Recover) => other,
@@ -121,8 +132,8 @@ impl Recovery {
         records.extend(self.tier(before));
         let records: Vec<_> = records.into_iter().map(ClusterRecord::Base).chain(later_records(before)).collect();
         let index = ImageIndex {
-            controller_epoch: self.epoch_after(before.index.controller_epoch)?,
-            next_offset: self.id_after(before.index.next_offset)?,
+            controller_epoch: self.next_epoch(before.index.controller_epoch, before)?,
+            next_offset: self.next_id(before.index.next_offset, before)?,
         };
         let image = replay_records(ClusterImage::default(), &records).map_err(|misfit| misfit.to_string())?;
         Ok(ClusterImage { index, ..image })
@@ -131,7 +142,9 @@ impl Recovery {
     /// The record after which a counter continues above every value that the lost cluster can have used.
     fn advance(&self, kind: StateKind, before: &ClusterImage) -> Result<MetadataRecord, String> {
         match kind {
-            StateKind::ProducerIds => Ok(MetadataRecord::ProducerIds { next: self.id_after(before.producer_ids)? }),
+            StateKind::ProducerIds => {
+                Ok(MetadataRecord::ProducerIds { next: self.next_id(before.producer_ids, before)? })
+            }
             // In a history with a recovery, the controller numbers jobs from its epoch.
             StateKind::JobIds => Ok(self.history(before).record()),
             // The registry skips a range of IDs whose length depends on this time.
@@ -170,7 +183,11 @@ impl Recovery {
     }
 
     /// A partition without a leader. The first broker that returns with an eligible replica is elected.
-    fn partition(&self, mut partition: PartitionRegistration, has_elr: bool) -> Result<PartitionRegistration, String> {
+    fn partition(
+        &self,
+        mut partition: PartitionRegistration,
+        before: &ClusterImage,
+    ) -> Result<PartitionRegistration, String> {
         let (me, copy) = (self.node, self.copy_of(&partition));
         let (eligible, last_leader) =
             if copy == SurvivingCopy::InSync || (self.is_alone && copy == SurvivingCopy::Behind) {
@@ -184,7 +201,7 @@ impl Recovery {
             (partition.directories, partition.replicas) = (vec![partition.directory(me)], vec![me]);
             (partition.adding, partition.removing) = (Vec::new(), Vec::new());
         }
-        if has_elr {
+        if before.features.has_elr() {
             (partition.isr, partition.elr) = (Vec::new(), eligible);
             partition.last_known_elr = last_leader.into_iter().collect();
         } else if let Some(last) = last_leader.filter(|last| eligible.contains(last)) {
@@ -192,8 +209,8 @@ impl Recovery {
             (partition.isr, partition.elr) = (vec![last], Vec::new());
         }
         partition.leader = None;
-        partition.leader_epoch = self.epoch_after(partition.leader_epoch)?;
-        partition.partition_epoch = self.epoch_after(partition.partition_epoch)?;
+        partition.leader_epoch = self.next_epoch(partition.leader_epoch, before)?;
+        partition.partition_epoch = self.next_epoch(partition.partition_epoch, before)?;
         Ok(partition)
     }
 }
@@ -322,6 +339,8 @@ mod tests {
         }
         let an_hour_later = recovery(false, NOW_MS + 3_600_000).image(&before(1)).unwrap();
         assert!(is_above(&an_hour_later, &first, 3600), "the same backup is recovered twice");
+        let [sooner, later] = [1, 2].map(|hours| recovery(false, NOW_MS + hours * 3_600_000).image(&first).unwrap());
+        assert!(is_above(&later, &sooner, 3600), "so is a backup from after a recovery");
         assert!(recovery(false, NOW_MS).epoch_after(i32::MAX - 5).is_err());
     }
 }

@@ -139,11 +139,14 @@ def url_of(node: SingleNode) -> str:
     return f"http://admin:pw@{node.settings['ottla.registry.listener']}"
 
 
-def test_restored_single_node_gives_out_new_ids(new_node: NewNode) -> None:
+@pytest.mark.parametrize("was_restored", [False, True], ids=["first", "again"])
+def test_restored_single_node_gives_out_new_ids(new_node: NewNode, was_restored: bool) -> None:
     """The backup is restored twice, and has neither a tier nor the registry's topic."""
     node = new_node(tier=False)
     node.start()
     create(node, "t")
+    if was_restored:
+        node.restore(node.back_up())
     backup = node.back_up()
     taken = []
     for attempt in range(3):
