@@ -147,7 +147,7 @@ impl Recovery {
             }
             // In a history with a recovery, the controller numbers jobs from its epoch.
             StateKind::JobIds => Ok(self.history(before).record()),
-            // The registry skips a range of IDs whose length depends on this time.
+            // With this note, the registry skips a range of IDs.
             StateKind::SchemaIds => Ok(recovered_ms_record(self.now_ms)),
             other => unreachable!("{other:?} is not a counter"),
         }

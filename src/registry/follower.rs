@@ -163,20 +163,17 @@ impl TopicFollower {
 
     /// The IDs to skip after a failover or a recovery.
     pub(crate) fn id_gap(&self) -> Option<IdGap> {
-        // The other cluster may have made a jump of its own from the same ID, in another epoch.
-        let after_failover =
-            self.failover_epoch().map(|epoch| IdGap { before_epoch: epoch, extra: epoch % 1000 * 1000 });
-        after_failover.into_iter().chain(self.gap_after_recovery()).max_by_key(|gap| gap.before_epoch)
+        let before_epoch = self.failover_epoch().max(self.recovery_epoch())?;
+        // The other cluster, a rehearsal or an earlier restore may have made a jump of its own from the same ID.
+        Some(IdGap { before_epoch, extra: self.parts.env.wall_ms().rem_euclid(1_000_000) as i32 })
     }
 
-    /// A recovery raises the topic's leader epoch by more than elections ever do. Two recoveries of one backup skip
-    /// different numbers of IDs.
-    fn gap_after_recovery(&self) -> Option<IdGap> {
+    /// An epoch between the last recovery and the time before. A recovery raises it by more than elections ever do.
+    fn recovery_epoch(&self) -> Option<LeaderEpoch> {
         let image = self.image();
-        let extra = recovered_ms(&image)?.rem_euclid(1_000_000) as i32;
         let partition = image.topics.by_name(&self.topic).and_then(|topic| topic.partition(0));
-        let before_epoch = partition.map_or(0, |partition| (partition.leader_epoch - EPOCH_STRIDE / 2).max(0));
-        Some(IdGap { before_epoch, extra })
+        let epoch = partition.map_or(0, |partition| (partition.leader_epoch - EPOCH_STRIDE / 2).max(0));
+        recovered_ms(&image).map(|_| epoch)
     }
 
     /// True while the cluster's bucket may hold schemas that the topic lacks.

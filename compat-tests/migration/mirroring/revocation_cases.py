@@ -47,6 +47,12 @@ def accepts(cluster: Site, user: str, password: str) -> bool:
     return Web(cluster.url("registry"), basic(user, password)).get("/subjects").status != 401
 
 
+def restart(cluster: Site, registry_listener: str) -> None:
+    assert cluster.node().stop() == 0
+    cluster.node().settings["ottla.registry.listener"] = registry_listener
+    cluster.node().start()
+
+
 def compare(source: Site, target: Site, code: int = 1) -> str:
     return migrate("compare", source.client_properties(), target.client_properties(), code=code)
 
@@ -207,6 +213,32 @@ def test_start_without_a_failback_by_a_used_mirror(work: Path) -> None:
         back.await_notice("User:early")
         back.await_notice("password for leaked is not copied back")
         assert "early" not in access(primary) and not accepts(primary, "leaked", "first-password")
+
+
+def test_drills_after_a_failback(work: Path) -> None:
+    """A denial that a drill has deleted returns, and no two drills give out the same schema ID."""
+    with standby_of(work) as (primary, standby, mirror):
+        denial = ("--principal", "User:intruder", "--deny", "--operation", "read", "--topic", "*")
+        primary.ottla("acls", "add", *denial)
+        mirror.stop()
+        back = reverse(mirror, primary)
+        back.order("--failback")
+        back.stop()
+        mirror.order("--failback")
+        register(primary, "common")
+        ids = set()
+        for drill in range(2):
+            mirror.await_level("_schemas")
+            mirror.stop("--force")
+            ids.add(register(standby, f"drill{drill}"))
+            standby.ottla("acls", "remove", "--yes", *denial)
+            listener = standby.node().settings["ottla.registry.listener"]
+            restart(standby, "")
+            standby.ottla("topics", "delete", "orders", "_schemas", "--yes")
+            restart(standby, listener)
+            mirror.order("--start")
+            until("the denial", lambda: "intruder" in standby.ottla("acls"))
+        assert len(ids) == 2
 
 
 def test_failback_after_the_mirror_was_recreated(work: Path) -> None:

@@ -16,7 +16,7 @@ use ottla_base::error::ErrorCode;
 use ottla_client::migration::{is_cluster_fence, may_be_fence};
 use ottla_client::{KafkaClient, QuotaKind, QuotaOwner};
 use ottla_metadata::{Failback, MirrorChange, MirroredTopic, credentials_of, mirrored_copies};
-use ottla_security::acl::{Acl, AclFilter, PatternType, ResourcePattern, ResourceType};
+use ottla_security::acl::{Acl, AclFilter, PatternType, Permission, ResourcePattern, ResourceType};
 
 /// The ACLs that one request creates or deletes.
 const ACLS_AT_ONCE: usize = 1000;
@@ -224,7 +224,9 @@ async fn copy_acls(link: &MirrorLink, local: &KafkaClient, notices: &mut Notices
     let (wanted, has, mut made) = (BTreeSet::from_iter(wanted), BTreeSet::from_iter(has), made(link, ACL));
     made.extend(has.iter().filter(|acl| is_of_a_mirror(acl) && was_handed_over(acl)).map(Acl::to_string));
     let follows = |acl: &&Acl| !is_of_stopped_topics(&acl.pattern, &topics);
-    let missing = listed.iter().filter(|acl| !has.contains(acl)).map(Acl::to_string).collect();
+    // To delete a denial revokes nothing, so a denial is always copied back.
+    let grants = listed.iter().filter(|acl| acl.rule.permission != Permission::Deny);
+    let missing = grants.filter(|acl| !has.contains(acl)).map(Acl::to_string).collect();
     // A source without an authorizer lists no ACLs, although it still stores them.
     let was_revoked = if listed.is_empty() { BTreeSet::new() } else { retain_revoked(link, ACL, missing).await? };
     let (revoked, new): (Vec<Acl>, Vec<Acl>) =

@@ -114,9 +114,9 @@ async fn copy_users(
     let revoked = retain_revoked(link, USER, missing).await?;
     let outdated = retain_outdated(link, &wanted, &has).await?;
     wanted.retain(|_, it| choice.has(&it.user));
-    for (_, UserCredential { user, .. }) in wanted.extract_if(.., |note, _| revoked.contains(note)) {
+    for user in BTreeSet::from_iter(wanted.extract_if(.., |note, _| revoked.contains(note)).map(|(_, it)| it.user)) {
         let why = format!("user {user} is not copied because this cluster may have deleted it before the failover");
-        notices.leave_out(None, why);
+        notices.leave_out(None, format!("{why}. Delete the user at the source, or create it here if you need it"));
     }
     let handed_over = made(link, HANDED_OVER);
     let made = made(link, USER);
