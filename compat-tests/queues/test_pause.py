@@ -55,6 +55,13 @@ def test_a_pause_keeps_records_and_progress(site: Site) -> None:
         assert reader.values(2) == ["before", "during"]
 
 
+def test_a_pause_ends_with_the_delivery(site: Site) -> None:
+    pair(site, {})
+    site.ottla("topics", "pause-delivery", "later")
+    site.ottla("configs", "delete", "--topic", "later", TARGET)
+    assert PAUSED not in admin_requests.own_settings(site.bootstrap, "later")
+
+
 def test_a_lower_delay_does_not_release_records_of_a_pause(site: Site) -> None:
     pair(site, {"ottla.delay.ms": str(WEEK_MS)})
     site.ottla("topics", "pause-delivery", "later")

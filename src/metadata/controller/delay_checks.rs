@@ -23,6 +23,13 @@ pub(super) fn check_delay_settings(
     why.map_or(Ok(()), |why| Err(ApiError::new(ErrorCode::InvalidConfig, format!("Invalid delay topic: {why}."))))
 }
 
+/// A pause ends with the delivery. It would otherwise hold up the next target unnoticed.
+pub(super) fn end_pause(current: &SettingMap, next: &mut SettingMap) {
+    if delay_target(current).is_some() && delay_target(next).is_none() {
+        next.remove(DELAY_PAUSED);
+    }
+}
+
 /// A client that replaces all settings often does not know those of delay topics. Omitting the target therefore keeps
 /// all of them, and omitting the pause does not resume the delivery.
 pub(super) fn keep_delay_settings(current: &SettingMap, next: &mut SettingMap) {

@@ -4,7 +4,7 @@
 //! does not know the table of settings.
 
 use crate::controller::balancing::requests::on_settings;
-use crate::controller::delay_checks::{check_delay_settings, keep_delay_settings};
+use crate::controller::delay_checks::{check_delay_settings, end_pause, keep_delay_settings};
 use crate::controller::policy_checks;
 use crate::controller::round::{ControllerRequest, Round};
 use crate::controller::rules::MIN_ISR;
@@ -102,6 +102,7 @@ fn alter(round: &mut Round, request: &SettingAlteration) -> Result<(), ApiError>
         if let Alteration::Replace(_) = alteration {
             keep_delay_settings(&current, &mut next);
         }
+        end_pause(&current, &mut next);
         // A controller without a root key can still change the other settings of an encrypted topic.
         let mut checked = next.clone();
         checked.retain(|key, value| key != ENCRYPT || current.get(key) != Some(value));
