@@ -204,8 +204,7 @@ impl PlaceCheck {
         let claim = parts.metadata.image().tier.owner;
         if let Some(other) = claim.other {
             return Err(TierError::Unavailable(format!(
-                "tiered storage is read-only because another cluster has taken ownership of the bucket (ownership \
-                 record {other})"
+                "tiered storage is read-only because this cluster does not own the bucket (ownership record {other})"
             )));
         }
         if self.checked != Some(claim.token) && has_claim(parts, &claim).await? && !is_past_state(parts, false).await? {
