@@ -136,6 +136,8 @@ fn batches_behind_a_temporarily_rejected_one_get_its_error() {
     let mut client = broker.client();
     let id = client.producer_id();
     let (topic, other) = (Topic::unknown(), client.topic("other", 1, &[]));
+    // An empty log would accept only the first sequence number.
+    assert_eq!(client.produce(&other, 0, Batch::of(&["x"]).bytes()).error_code, code::NONE);
     let mut producer = Producer { client, topic, id, epoch: 0 };
     let rejected = (code::UNKNOWN_TOPIC_OR_PARTITION, -1);
     assert_eq!(producer.send(0, 2), rejected);
