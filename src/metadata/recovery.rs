@@ -1,5 +1,5 @@
-//! The metadata image of a cluster that has gone back in time: by `ottla recover`, `ottla restore-cluster`, or the start
-//! of a single voter from a backup. One surviving controller replaces the quorum.
+//! The metadata image of a cluster that has gone back in time: by `ottla recover`, `ottla restore-cluster`, or the
+//! start of a single voter from a backup. One surviving controller replaces the quorum.
 //!
 //! The lost voters may have committed more than the survivor has. Invariants: every epoch, metadata offset and counter
 //! of the [state table](crate::state_table) continues above whatever they can have used; every broker is fenced; no

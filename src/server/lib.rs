@@ -241,8 +241,7 @@ impl Server {
         admin::serve(&env, source, &services.partitions);
         let server = Server { env, network, lifecycle, services, collector, addresses, metrics_address, web };
         if start.announce {
-            let took = server.env.now().duration_since(began);
-            announce::announce(&server, &start.loaded.warnings, &data_paths, &cluster_id, took);
+            announce::announce(&server, &start.loaded.warnings, &data_paths, &cluster_id, server.env.now() - began);
         }
         Ok(server)
     }

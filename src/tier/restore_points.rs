@@ -1,7 +1,7 @@
 //! The restore points that the keeper writes and keeps, and the objects that they protect from deletion.
 //!
 //! Invariants: a point of another history is never deleted. A dead pack never lives again, so one that is dead in the
-//! oldest point of this history is needed by none of its points. A point that the bucket does not let go counts as kept.
+//! oldest point of this history is needed by none of its points. A point that cannot be deleted counts as kept.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -44,7 +44,7 @@ pub struct RestorePoints {
     /// A point of another history is younger than the retention.
     has_young_foreign: bool,
     /// The last replacement of all points.
-    replacement: Option<Replacement>,
+    replacement: Option<PointReplacement>,
     /// Why a point could not be deleted that has expired or is to be replaced.
     failure: Option<TierError>,
 }
@@ -58,7 +58,7 @@ pub struct JobNeeds {
 }
 
 /// A point that replaces all earlier ones. One of those that reappears, by a late PUT, is deleted again.
-struct Replacement {
+struct PointReplacement {
     point: RestorePointName,
     needs: JobNeeds,
 }
@@ -105,7 +105,8 @@ impl RestorePoints {
 
     /// Replaces all points by one that has none of these `needs`. False while an earlier point cannot be deleted.
     pub async fn replace(&mut self, parts: &TierParts, generation: i64, needs: JobNeeds) -> Result<bool, TierError> {
-        let covers = |it: &Replacement| needs.packs.is_subset(&it.needs.packs) && needs.jobs.is_subset(&it.needs.jobs);
+        let covers =
+            |it: &PointReplacement| needs.packs.is_subset(&it.needs.packs) && needs.jobs.is_subset(&it.needs.jobs);
         let image = parts.metadata.image();
         if !self.replacement.as_ref().is_some_and(covers) {
             self.write_point(parts, generation, Some(needs)).await?;
@@ -143,7 +144,7 @@ impl RestorePoints {
         parts.tier.meters().note_restore_point(parts.env.wall_ms());
         self.written_ms.insert(name, written_ms);
         self.unneeded.insert(name, Unneeded::of(&image));
-        self.replacement = needs.map(|needs| Replacement { point: name, needs }).or(self.replacement.take());
+        self.replacement = needs.map(|needs| PointReplacement { point: name, needs }).or(self.replacement.take());
         self.read_times(parts).await?;
         self.prune(parts, &image, name).await?;
         self.newest = Some((parts.env.now(), name, image.orders.latest()));

@@ -23,8 +23,8 @@ const OLD_RINGS: &str = "copies of the key rings (the nodes' encryption key file
      root key";
 const PLAIN_BACKUPS: &str = "backups, snapshots and freed disk blocks from before the topic was encrypted";
 /// The number is `DELETED_MAX` in `ottla_image::topics`.
-const FORGOTTEN_TOPICS: &str = "the encryption keys of a deleted topic, if 10,000 other topics have been deleted since. \
-     To destroy those, run `ottla encryption retire --deleted`";
+const FORGOTTEN_TOPICS: &str = "the encryption keys of a deleted topic, if 10,000 other topics have been deleted \
+     since. To destroy those, run `ottla encryption retire --deleted`";
 const OLD_ROOT: &str = "the old root key is still configured on the nodes. Before you remove it, check that every \
      controller-only node is listed above as completed, and that you no longer need any backup that uses the old key";
 const OTHER_ROOTS: &str = "not all nodes use the new root key, so do not remove the old key yet. On every node, list \

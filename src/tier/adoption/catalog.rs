@@ -1,8 +1,8 @@
 //! What a cluster that went back in time learns from a newer restore point beside the manifest: erasures, access
 //! control, tiered topics, and their settings. Pure.
 //!
-//! Invariants: of the two retention settings the longer one is kept, because the newer may be the mistake that a restore
-//! undoes. A topic is adopted after its ACLs and its default retention.
+//! Invariants: of the two retention settings the longer one is kept, because the newer may be the mistake that a
+//! restore undoes. A topic is adopted after its ACLs and its default retention.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
