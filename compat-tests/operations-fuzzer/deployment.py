@@ -5,6 +5,7 @@ import shutil
 import subprocess
 import urllib.error
 import urllib.request
+from collections.abc import Callable
 from contextlib import ExitStack
 from dataclasses import dataclass
 from enum import Enum
@@ -110,6 +111,7 @@ class Deployment(Cluster):
         self.live = self.side
         # The state of `mirror_actions`.
         self.pair: object = None
+        self.on_incomplete_mirror: Callable[[], None] = lambda: None
         self.cleanup = ExitStack()
         if Need.PREVIOUS_RELEASE in needs:
             for node in self.nodes:
@@ -205,6 +207,8 @@ class Deployment(Cluster):
     def require_healthy(self) -> None:
         self.check_processes()
         if alarm := self.alarm():
+            if "a mirror is missing" in alarm:
+                self.on_incomplete_mirror()
             raise NotYet(alarm)
 
     def check_processes(self) -> None:

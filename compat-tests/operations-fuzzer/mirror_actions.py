@@ -37,6 +37,7 @@ class Pair:
         second.start()
         self.work, self.live, self.other = first.work, first.side, Side(second)
         first.sides.append(self.other)
+        first.on_incomplete_mirror = self._follow_description
         self.books: dict[str, Contents] = {}
         self.serials = itertools.count()
         self.stopped: set[str] = set()
@@ -95,6 +96,10 @@ class Pair:
             require(code == 0, f"{words}: exit code {code}: {said}")
 
         eventually("command", run)
+
+    def _follow_description(self) -> None:
+        """A standby is rightly unhealthy while it differs in access or protection. Only an operator can end that."""
+        self._remove_differences(self.other.attempt("cluster-mirrors", "--mirror", "other", "--describe")[1])
 
     def _remove_differences(self, said: str) -> None:
         for side in (side for side in (self.live, self.other) if side.reader.addresses()):
