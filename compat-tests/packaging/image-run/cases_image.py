@@ -142,7 +142,7 @@ def test_tools(work: Path) -> None:
         node.output("curl -fsS localhost:9404/health/ready && wget -qO- localhost:9404/health/ready")
         node.output(f"cub kafka-ready -b localhost:9092 1 60 && ub kafka-ready 1 60 {server.replace(' ', '=')}")
         for script, code, text in [("cub kafka-ready -b localhost:9092 2 1", 1, "of 2 brokers"),
-                                   ("cub zk-ready localhost:2181 1", 2, "no other cub commands"),
+                                   ("cub ensure-topic a b 1", 2, "no other cub commands"),
                                    ("kafka-reassign-partitions --list", 127, "with-tools"),
                                    ("/opt/kafka/bin/kafka-leader-election.sh", 127, "with-tools")]:
             ended, said = node.execute(script)
