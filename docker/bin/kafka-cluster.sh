@@ -5,4 +5,13 @@ if [ "${1:-}" != cluster-id ]; then
   echo "kafka-cluster.sh ${1:-}: only cluster-id is supported without Java" >&2
   exit 1
 fi
-exec "${OTTLA_BIN:-$(command -v ottla || echo "$(dirname "$(readlink -f "$0")")/ottla")}" "$@"
+# Kafka's tool also takes the client settings as --config or -c.
+arguments=()
+for argument in "$@"; do
+  case $argument in
+    -c | --config) argument=--command-config ;;
+    --config=*) argument=--command-config=${argument#*=} ;;
+  esac
+  arguments+=("$argument")
+done
+exec "${OTTLA_BIN:-$(command -v ottla || echo "$(dirname "$(readlink -f "$0")")/ottla")}" "${arguments[@]}"
