@@ -81,7 +81,7 @@ class Side:
 
     def delete_user(self, user: str) -> None:
         """Also if the user does not exist."""
-        self._repeat_while_listed(user, ("users", "list"), ("users", "delete", user, "--yes"))
+        self._delete("users", user)
         self.estate.books.revoke_login(user)
 
     def delete_grant(self, principal: str) -> None:
@@ -98,14 +98,13 @@ class Side:
         self.estate.books.is_protected = True
 
     def unprotect(self) -> None:
-        self._repeat_while_listed(POLICY, ("policies", "list"), ("policies", "delete", POLICY, "--yes"))
+        self._delete("policies", POLICY)
         self.estate.books.is_protected = False
 
-    def _repeat_while_listed(self, name: str, listing: tuple[str, ...], deletion: tuple[str, ...]) -> None:
+    def _delete(self, kind: str, name: str) -> None:
+        """Repeats the command until it finds nothing to delete."""
         def run() -> None:
-            code, said = self.attempt(*listing)
-            require(code == 0, said)
-            if name in said:
-                require(False, self.attempt(*deletion)[1])
+            said = self.attempt(kind, "delete", name, "--yes")[1]
+            require("does not exist" in said, said)
 
         eventually("command", run)
