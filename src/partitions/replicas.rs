@@ -68,6 +68,8 @@ struct FollowerState {
     directory: KafkaUuid,
     /// That directory was full at its last fetch, so it was not allowed to join the ISR.
     is_excluded: bool,
+    /// The partition epoch in which the controller last rejected it as ineligible.
+    rejected_in: Option<i32>,
     fetched_ms: u64,
     /// The leader's log end at that fetch.
     end_then: Option<Offset>,
@@ -445,7 +447,10 @@ impl Replicas {
                 self.proposed = None;
                 ProposalOutcome::Adopted
             }
-            Err(ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica) => {
+            Err(code @ (ErrorCode::OperationNotAttempted | ErrorCode::IneligibleReplica)) => {
+                if *code == ErrorCode::IneligibleReplica {
+                    self.note_ineligible(proposal);
+                }
                 self.proposed = None;
                 ProposalOutcome::Dropped
             }
@@ -459,6 +464,17 @@ impl Replicas {
                 | ErrorCode::NewLeaderElected,
             ) => ProposalOutcome::Unknown,
             Err(_) => ProposalOutcome::Retry,
+        }
+    }
+
+    /// One rejection may be a race with the metadata. After another, the high watermark stops waiting for the follower,
+    /// which would otherwise qualify again indefinitely and hold up every write.
+    fn note_ineligible(&mut self, proposal: &IsrProposal) {
+        for (id, _) in proposal.isr.iter().filter(|(id, _)| !self.isr.contains(id)) {
+            let Some(follower) = self.followers.get_mut(id) else { continue };
+            if follower.rejected_in.replace(proposal.partition_epoch) == Some(proposal.partition_epoch) {
+                follower.caught_up_ms = None;
+            }
         }
     }
 

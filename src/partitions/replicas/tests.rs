@@ -179,6 +179,19 @@ fn a_follower_joins_when_it_has_caught_up() {
 }
 
 #[test]
+fn a_follower_that_stays_ineligible_does_not_hold_the_high_watermark() {
+    let mut leader = LeaderState::new(&[1, 2], 10);
+    leader.fetch(2, 10).unwrap();
+    assert_eq!(leader.fetch(3, 10), Ok(true));
+    leader.append(5);
+    leader.fetch(2, 15).unwrap();
+    leader.answer(Err(ErrorCode::IneligibleReplica));
+    assert_eq!((leader.fetch(3, 10), leader.high_watermark), (Ok(true), 10));
+    leader.answer(Err(ErrorCode::IneligibleReplica));
+    assert_eq!((leader.fetch(3, 10), leader.high_watermark), (Ok(false), 15));
+}
+
+#[test]
 fn a_new_member_has_the_lag_time_to_fetch_the_rest() {
     let mut leader = LeaderState::new(&[1, 2], 10);
     leader.fetch(2, 10).unwrap();
