@@ -25,6 +25,8 @@ const PLAIN_BACKUPS: &str = "backups, snapshots and freed disk blocks from befor
 /// The number is `DELETED_MAX` in `ottla_image::topics`.
 const FORGOTTEN_TOPICS: &str = "the encryption keys of a deleted topic, if 10,000 other topics have been deleted \
      since. To destroy those, run `ottla encryption retire --deleted`";
+const STRAY_TOPICS: &str = "the encryption keys of a deleted topic on a node that still has stray logs of it, if \
+     10,000 other topics have been deleted since";
 const OLD_ROOT: &str = "the old root key is still configured on the nodes. Before you remove it, check that every \
      controller-only node is listed above as completed, and that you no longer need any backup that uses the old key";
 const OTHER_ROOTS: &str = "not all nodes use the new root key, so do not remove the old key yet. On every node, list \
@@ -83,7 +85,7 @@ impl Receipt {
             JobAction::Erase => &[READABLE_BACKUPS, COPIES, OTHER_KEYS, MEMORY],
             JobAction::EraseAndRetire => &[OLD_RINGS, PLAIN_BACKUPS, FORGOTTEN_TOPICS, COPIES, OTHER_KEYS, MEMORY],
             JobAction::Retire => &[OLD_RINGS, PLAIN_BACKUPS, FORGOTTEN_TOPICS],
-            JobAction::RetireDeleted => &[OLD_RINGS, PLAIN_BACKUPS],
+            JobAction::RetireDeleted => &[OLD_RINGS, PLAIN_BACKUPS, STRAY_TOPICS],
             JobAction::RotateRoot => &[OLD_ROOT],
             JobAction::Rotate => &[],
         };
