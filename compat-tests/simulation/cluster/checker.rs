@@ -14,6 +14,7 @@ use ottla::error::ErrorCode;
 use ottla::ids::{BrokerId, TopicId, TopicIdPartition};
 use ottla::metadata::{ClusterImage, PartitionRegistration, ProducerIdSpace, ResourceKind};
 use ottla::partitions::{Isolation, IsrProposal, LogOffsets, Partition, ReadRequest};
+use ottla::server::SimulatedDisks;
 
 use super::Cluster;
 use super::mirroring::FRAGILE;
@@ -91,6 +92,8 @@ pub struct ClusterChecker {
     histories: BTreeMap<TopicIdPartition, PartitionHistory>,
     /// Partitions whose only replica in sync or eligible lost its disk.
     lost: BTreeSet<TopicIdPartition>,
+    /// The brokers that have taken a torn write for a damaged one, and so have registered as unclean.
+    doubted: BTreeSet<BrokerId>,
     /// What leaders have proposed to the controller: the sender with its epoch, and the latest proposals.
     proposals: VecDeque<Proposal>,
     /// The active controller of each epoch.
@@ -99,6 +102,11 @@ pub struct ClusterChecker {
     is_quiet: bool,
     /// Sees the images only in a cluster that balances.
     pub moves: MoveChecker,
+}
+
+fn has_lost_write(disks: &SimulatedDisks) -> bool {
+    let mut all = disks.more.iter().map(|(_, disk)| disk).chain([&disks.records]);
+    all.any(|disk| disk.files().iter().any(|(path, _)| path.ends_with("lost-write")))
 }
 
 fn node_of(id: BrokerId) -> usize {
@@ -114,6 +122,7 @@ impl ClusterChecker {
             by_offset: BTreeMap::new(),
             histories: BTreeMap::new(),
             lost: BTreeSet::new(),
+            doubted: BTreeSet::new(),
             proposals: VecDeque::new(),
             controllers: BTreeMap::new(),
             moves: MoveChecker::default(),
@@ -197,6 +206,9 @@ impl ClusterChecker {
         if seen.as_ref().is_some_and(|seen| Arc::ptr_eq(seen, &image)) {
             return Ok(());
         }
+        if seen.is_none() && has_lost_write(&cluster.nodes[node].disks()) {
+            self.doubted.insert(services.node);
+        }
         let name = cluster.nodes[node].name();
         ensure(seen.as_ref().is_none_or(|seen| seen.index <= image.index), || {
             format!("{name}: the metadata went back from {:?} to {:?}", seen.map(|seen| seen.index), image.index)
@@ -214,7 +226,7 @@ impl ClusterChecker {
             self.by_offset.pop_first();
         }
         if image.index.next_offset > self.newest.index.next_offset {
-            check_step((cluster.plan.min_isr, self.is_quiet), &self.newest, &image)?;
+            check_step((cluster.plan.min_isr, self.is_quiet), &self.doubted, &self.newest, &image)?;
             if cluster.plan.balancing.is_some() {
                 self.moves.check_step(&cluster.run, &self.newest, &image)?;
             }
@@ -669,7 +681,12 @@ fn settled(cluster: &Cluster, id: TopicIdPartition, registration: &PartitionRegi
 }
 
 /// What must hold of metadata, and of any step from one to a later one.
-fn check_step((min_isr, is_quiet): (usize, bool), before: &ClusterImage, after: &ClusterImage) -> Verdict {
+fn check_step(
+    (min_isr, is_quiet): (usize, bool),
+    doubted: &BTreeSet<BrokerId>,
+    before: &ClusterImage,
+    after: &ClusterImage,
+) -> Verdict {
     for topic in after.topics.iter().filter(|topic| &*topic.name != FRAGILE) {
         let earlier = before.topics.by_id(topic.id);
         let settings = after.settings.of(ResourceKind::Topic, &topic.name);
@@ -680,14 +697,19 @@ fn check_step((min_isr, is_quiet): (usize, bool), before: &ClusterImage, after: 
                 continue;
             }
             let change = || was.map_or(Ok(()), |was| check_change(is_quiet, was, now));
-            let verdict = check_registration(min_isr, after, now).and_then(|()| change());
+            let verdict = check_registration(min_isr, doubted, after, now).and_then(|()| change());
             verdict.map_err(|message| format!("{}-{index}: {message}: {was:?} became {now:?}", topic.name))?;
         }
     }
     Ok(())
 }
 
-fn check_registration(min_isr: usize, image: &ClusterImage, now: &PartitionRegistration) -> Verdict {
+fn check_registration(
+    min_isr: usize,
+    doubted: &BTreeSet<BrokerId>,
+    image: &ClusterImage,
+    now: &PartitionRegistration,
+) -> Verdict {
     let all = |some: &[BrokerId]| some.iter().all(|id| now.replicas.contains(id));
     ensure(all(&now.isr) && all(&now.elr), || "a member of the ISR or the ELR is no replica".into())?;
     ensure(now.isr.iter().all(|id| !now.elr.contains(id)), || "a replica is in the ISR and in the ELR".into())?;
@@ -696,7 +718,9 @@ fn check_registration(min_isr: usize, image: &ClusterImage, now: &PartitionRegis
     })?;
     ensure(now.leader.is_none_or(|leader| now.isr.contains(&leader)), || "the leader is not in the ISR".into())?;
     ensure(now.isr.iter().all(|id| image.brokers.is_active(*id)), || "a fenced broker is in the ISR".into())?;
-    ensure(!now.recovering, || "there was an unclean election, which was not allowed".into())
+    // Its election counts as unclean, but the other checks still require every acknowledged record of it.
+    let is_doubted = now.leader.is_some_and(|leader| doubted.contains(&leader));
+    ensure(!now.recovering || is_doubted, || "there was an unclean election, which was not allowed".into())
 }
 
 fn check_change(is_quiet: bool, was: &PartitionRegistration, now: &PartitionRegistration) -> Verdict {
