@@ -93,5 +93,5 @@ ACTIONS = {action.name: action for action in [
     Action("mirror-stop", "mirror", mirror_actions.stop_one, 6, Need.SECOND_CLUSTER),
     Action("mirror-retry", "mirror", mirror_actions.retry, 40, Need.SECOND_CLUSTER, after="mirror-stop"),
     Action("failover", "mirror", mirror_actions.fail_over, 6, Need.SECOND_CLUSTER),
-    Action("failback", "mirror", mirror_actions.fail_back, 10, Need.SECOND_CLUSTER, after="failover"),
+    Action("failback", "mirror", mirror_actions.fail_back, 40, Need.SECOND_CLUSTER, after="failover"),
 ]}
