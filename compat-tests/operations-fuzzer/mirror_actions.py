@@ -44,6 +44,8 @@ class Pair:
         self.paused: set[str] = set()
         # After a failover, the values that `other` has acknowledged and `live` never got.
         self.stale: set[bytes] | None = None
+        # The partitions whose first commit a forced cutover has left behind. A failback keeps such an offset.
+        self.stale_commits: set[tuple[str, int]] = set()
 
     def define(self) -> None:
         if not self.other.has_mirror:
@@ -117,7 +119,9 @@ class Pair:
                 if (found := side.contents(topic)) != self.books[topic]:
                     differing = sorted(found.items() ^ self.books[topic].items())
                     raise Violation("stop-lost-data", f"{topic} differs after a stop that succeeded: {differing[:3]}")
-            if (ours := self.other.offsets(topic)) != (theirs := self.live.offsets(topic)):
+            ours, theirs = self.other.offsets(topic), self.live.offsets(topic)
+            compared = [index for index, at in enumerate(theirs) if at >= 0 or (topic, index) not in self.stale_commits]
+            if any(ours[index] != theirs[index] for index in compared):
                 raise Violation("stop-lost-data", f"{topic}: the group is at {ours} in the copy, not at {theirs}")
 
     def running(self) -> list[str]:
@@ -187,6 +191,9 @@ def fail_over(cluster: Deployment, chance: Random, *, may_force: bool = True) ->
             if not pair.books[topic].items() <= book.items():
                 raise Violation("stop-lost-data", f"the copy of {topic} has records that its source never had")
         pair.live.cluster.start_missing()
+        for topic in pair.books:
+            offsets = enumerate(zip(pair.live.offsets(topic), pair.other.offsets(topic), strict=True))
+            pair.stale_commits |= {(topic, index) for index, (old, new) in offsets if new < 0 <= old}
     else:
         pair.stop("--stop", kill=chance)
         pair.require_equal(pair.books)
