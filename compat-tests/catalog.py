@@ -99,11 +99,12 @@ SUITES = [
           short=Part(programs="streams-groups")),
     Suite("share", "Kafka's share consumer: every record is accepted once, over crashes of members and the broker",
           suites.share, covers="src/coordinator compat-tests/java", extended=True, short=Part(programs="share")),
-    Suite("queues", "delay topics and the back-off of share groups: never early and never twice, also over kills",
+    Suite("queues", "delay topics, back-off, slow jobs and failed dead letters: never early, twice or unnoticed",
           pytest_folder("queues"),
           covers="src/delay src/api/delay_topics.rs src/records/due.rs src/client/transactions.rs src/partitions/share "
                  "src/broker/share src/metadata/controller/delay_checks.rs docs/develop/queues.md",
-          plain=True, short=Part(cases="invalid_records retention_keeps discarded_records needs_the_permissions")),
+          plain=True, short=Part(cases="invalid_records retention_keeps discarded_records needs_the_permissions "
+                                       "not_enabled record_limit")),
     Suite("connect", "Kafka Connect, two distributed workers: a file through a topic into a file",
           suites.connect, covers="src/coordinator/group"),
     Suite("mirror", "MirrorMaker 2 from a real Kafka: topics, records, offsets of groups",

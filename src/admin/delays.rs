@@ -1,8 +1,19 @@
-//! Records that wait: in delay topics, and in the back-off of share groups. Pure.
+//! Records that wait in delay topics, and the retries and failed deliveries of share groups. Pure.
+
+use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
 use crate::Inquiry;
+
+/// How long expired locks and redeliveries are reported.
+pub const RECENT_DELIVERIES_MS: i64 = 3_600_000;
+/// How long discarded records and failed dead-letter writes are reported.
+const RECENT_LOSSES_MS: i64 = 86_400_000;
+/// The limit of [`ShareRetries::failed_ranges`].
+pub const FAILED_RANGES_MAX: usize = 10;
+/// Adjacent records form one range if they fail within this time.
+const JOINED_FAILURES_MS: u64 = 600_000;
 
 /// Requests the state of the partitions of a delay topic that a broker leads.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -69,24 +80,195 @@ impl Inquiry for ShareRetriesInquiry {
     type Answer = ShareRetries;
 }
 
-/// Sums over the topics that the client may describe.
-#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
+/// Requests the share groups with a recent [`ShareProblem`] on a broker, by group ID.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct ShareProblemsRequest {
+    /// Only the problems in this topic.
+    pub topic: Option<String>,
+}
+
+impl Inquiry for ShareProblemsRequest {
+    const NAME: &'static str = "share-problems";
+    type Answer = BTreeMap<String, ShareProblem>;
+}
+
+/// A reason why a share group without lag may still be unhealthy. The most severe one sorts last.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum ShareProblem {
+    LocksExpiring,
+    DiscardingRecords,
+    DeadLettersFailing,
+    /// Reported by a later version.
+    #[serde(other)]
+    Other,
+}
+
+/// Sums over the topics that the client may describe. Counts begin when the broker starts, and times are in
+/// milliseconds since 1970.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
 pub struct ShareRetries {
     /// Records that wait for the end of their back-off.
     pub waiting: i64,
-    /// Records that reached `share.delivery.count.limit` since the broker started.
+    /// Records that reached `share.delivery.count.limit`.
     pub discarded: i64,
-    /// When the last of them did, in milliseconds since 1970.
     pub last_discarded_ms: Option<i64>,
+    /// Records whose lock expired before their consumer acknowledged them.
+    pub expired_locks: i64,
+    pub last_expired_ms: Option<i64>,
+    /// Deliveries after the first one of a record: after a release, an expired lock or a consumer's exit.
+    pub redeliveries: i64,
+    pub last_redelivery_ms: Option<i64>,
+    /// Rejected or discarded records that could not be written to the group's dead-letter topic.
+    pub failed_dead_letters: i64,
+    pub last_dead_letter_failure: Option<DeadLetterFailure>,
+    /// The last [`FAILED_RANGES_MAX`] ranges of those records, newest first. The broker's log has all of them.
+    pub failed_ranges: Vec<RecordRange>,
+    /// When a dead-letter record was last written.
+    pub last_dead_letter_ms: Option<i64>,
+    /// The response has the counts of locks, redeliveries and dead letters, which earlier versions do not keep. A sum
+    /// has them only if every broker responded with them.
+    pub is_complete: bool,
+}
+
+/// A failed write to a dead-letter topic.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct DeadLetterFailure {
+    pub at_ms: i64,
+    /// The dead-letter topic.
+    pub topic: String,
+    pub cause: DeadLetterCause,
+    /// The cause as a phrase, with the error if there was one.
+    pub message: String,
+}
+
+/// Why dead-letter records could not be written.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug, Serialize, Deserialize)]
+#[serde(rename_all = "snake_case")]
+pub enum DeadLetterCause {
+    MissingTopic,
+    /// The topic lacks `errors.deadletterqueue.group.enable=true`.
+    NotEnabled,
+    WrongPrefix,
+    /// `share.version` is below 2.
+    FeatureDisabled,
+    /// The broker's principal may not write to the topic.
+    Denied,
+    /// The topic's leader did not accept the records in time.
+    Unavailable,
+    /// Any other error, such as a record that the topic's settings do not allow.
+    #[default]
+    #[serde(other)]
+    Rejected,
+}
+
+/// Consecutive records of a partition whose dead-letter records were not written.
+#[derive(Clone, PartialEq, Eq, Debug, Serialize, Deserialize)]
+pub struct RecordRange {
+    pub topic: String,
+    pub partition: i32,
+    pub first: i64,
+    pub last: i64,
+    /// When the write of the last record failed.
+    pub at_ms: i64,
+}
+
+impl ShareProblem {
+    /// The words for a table.
+    pub const fn name(self) -> &'static str {
+        match self {
+            ShareProblem::LocksExpiring => "locks expiring",
+            ShareProblem::DiscardingRecords => "discarding records",
+            ShareProblem::DeadLettersFailing => "dead letters failing",
+            ShareProblem::Other => "needs attention",
+        }
+    }
 }
 
 impl ShareRetries {
-    pub fn plus(self, other: ShareRetries) -> ShareRetries {
-        ShareRetries {
-            waiting: self.waiting.saturating_add(other.waiting),
-            discarded: self.discarded.saturating_add(other.discarded),
-            last_discarded_ms: self.last_discarded_ms.max(other.last_discarded_ms),
+    /// Adds the counts of another partition, broker or moment. `is_complete` is unchanged.
+    pub fn add(&mut self, other: ShareRetries) {
+        self.waiting = self.waiting.saturating_add(other.waiting);
+        self.discarded = self.discarded.saturating_add(other.discarded);
+        self.expired_locks = self.expired_locks.saturating_add(other.expired_locks);
+        self.redeliveries = self.redeliveries.saturating_add(other.redeliveries);
+        self.failed_dead_letters = self.failed_dead_letters.saturating_add(other.failed_dead_letters);
+        self.last_discarded_ms = self.last_discarded_ms.max(other.last_discarded_ms);
+        self.last_expired_ms = self.last_expired_ms.max(other.last_expired_ms);
+        self.last_redelivery_ms = self.last_redelivery_ms.max(other.last_redelivery_ms);
+        self.last_dead_letter_ms = self.last_dead_letter_ms.max(other.last_dead_letter_ms);
+        if other.last_failure_ms() >= self.last_failure_ms() {
+            self.last_dead_letter_failure = other.last_dead_letter_failure;
         }
+        other.failed_ranges.into_iter().for_each(|range| self.add_range(range));
+    }
+
+    fn add_range(&mut self, mut range: RecordRange) {
+        // Records that failed long ago may have been produced again, so they stay apart from new ones.
+        let precedes = |known: &RecordRange| {
+            known.topic == range.topic
+                && known.partition == range.partition
+                && known.last.checked_add(1) == Some(range.first)
+                && known.at_ms.abs_diff(range.at_ms) < JOINED_FAILURES_MS
+        };
+        if let Some(place) = self.failed_ranges.iter().position(precedes) {
+            range.first = self.failed_ranges.remove(place).first;
+        }
+        let place = self.failed_ranges.partition_point(|known| known.at_ms > range.at_ms);
+        self.failed_ranges.insert(place, range);
+        self.failed_ranges.truncate(FAILED_RANGES_MAX);
+    }
+
+    /// When a dead-letter write last failed.
+    pub fn last_failure_ms(&self) -> Option<i64> {
+        self.last_dead_letter_failure.as_ref().map(|failure| failure.at_ms)
+    }
+
+    /// The time since `problem` last occurred, while it is still reported.
+    pub fn age_ms(&self, problem: ShareProblem, now_ms: i64) -> Option<i64> {
+        let (at_ms, reported_ms) = match problem {
+            ShareProblem::LocksExpiring => (self.last_expired_ms?, RECENT_DELIVERIES_MS),
+            ShareProblem::DiscardingRecords => (self.last_discarded_ms?, RECENT_LOSSES_MS),
+            ShareProblem::DeadLettersFailing => (self.last_failure_ms()?, RECENT_LOSSES_MS),
+            ShareProblem::Other => return None,
+        };
+        Some(now_ms.saturating_sub(at_ms).max(0)).filter(|age_ms| *age_ms < reported_ms)
+    }
+
+    /// The most severe recent problem.
+    pub fn problem(&self, now_ms: i64) -> Option<ShareProblem> {
+        let all = [ShareProblem::DeadLettersFailing, ShareProblem::DiscardingRecords, ShareProblem::LocksExpiring];
+        all.into_iter().find(|problem| self.age_ms(*problem, now_ms).is_some())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn failed(at_ms: i64, first: i64) -> ShareRetries {
+        ShareRetries {
+            failed_dead_letters: 1,
+            last_dead_letter_failure: Some(DeadLetterFailure { at_ms, ..DeadLetterFailure::default() }),
+            failed_ranges: vec![RecordRange { topic: "jobs".into(), partition: 0, first, last: first, at_ms }],
+            ..ShareRetries::default()
+        }
+    }
+
+    #[test]
+    fn a_sum_keeps_the_latest_failure_and_a_bounded_list_of_ranges() {
+        let mut sum = failed(7, 0);
+        sum.add(failed(5, 1));
+        sum.add(ShareRetries { last_expired_ms: Some(9), ..ShareRetries::default() });
+        assert_eq!(Vec::from_iter(sum.failed_ranges.iter().map(|range| range.first..=range.last)), [0..=1]);
+        (1..50).for_each(|index| sum.add(failed(6, index * 10)));
+        assert_eq!((sum.failed_dead_letters, sum.last_failure_ms()), (51, Some(7)));
+        assert_eq!((sum.failed_ranges.len(), sum.failed_ranges[0].last), (FAILED_RANGES_MAX, 490));
+        assert_eq!(sum.problem(10), Some(ShareProblem::DeadLettersFailing));
+        assert_eq!(sum.problem(7 + RECENT_LOSSES_MS), None);
+        sum.add(failed(RECENT_LOSSES_MS, 491));
+        assert_eq!(sum.failed_ranges[0].first, 491, "an old range is not extended");
     }
 }

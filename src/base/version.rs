@@ -26,8 +26,10 @@ pub const LEVEL_QUEUES: i16 = 6;
 pub const LEVEL_EPOCH_JUMPS: i16 = 7;
 /// The delivery of a delay topic can be paused. No stored format changes.
 pub const LEVEL_DELAY_PAUSE: i16 = 8;
+/// A share group can limit the records that a fetch acquires. No stored format changes.
+pub const LEVEL_SHARE_POLL_LIMIT: i16 = 9;
 /// The highest level that this binary supports. New clusters start at it.
-pub const LATEST_LEVEL: i16 = LEVEL_DELAY_PAUSE;
+pub const LATEST_LEVEL: i16 = LEVEL_SHARE_POLL_LIMIT;
 
 static COMMIT: OnceLock<&'static str> = OnceLock::new();
 

@@ -1,8 +1,11 @@
 //! What `ottla groups` prints for people. Columns that need Ottla's facts are left out where there are none.
 
+use std::collections::BTreeMap;
+
 use super::output::print_table;
 use super::print_line;
-use ottla_admin::groups::{GroupLag, GroupOverview, Rebalance};
+use ottla_admin::delays::ShareProblem;
+use ottla_admin::groups::{GroupLag, GroupOverview, LagTrend, Rebalance};
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{counted, printable, time_span};
 use ottla_base::timestamps::timestamp_text;
@@ -12,7 +15,7 @@ use ottla_tools::groups::{
 
 const MISSING: &str = "-";
 
-pub(super) fn print_overviews(groups: &[GroupOverview], has_facts: bool) {
+pub(super) fn print_overviews(groups: &[GroupOverview], problems: &BTreeMap<String, ShareProblem>, has_facts: bool) {
     let of_facts = if has_facts { &["BEHIND", "TREND", "REBALANCES/H"][..] } else { &[] };
     let headings = [&["GROUP", "TYPE", "STATE", "MEMBERS", "LAG"], of_facts, &["TOPICS"]].concat();
     let row = |group: &GroupOverview| {
@@ -21,7 +24,7 @@ pub(super) fn print_overviews(groups: &[GroupOverview], has_facts: bool) {
         if has_facts {
             row.extend([
                 known(group.lag.time_ms.map(time_span)),
-                trend(&group.lag),
+                diagnosis(&group.lag, problems.get(&group.group)),
                 group.recent_rebalances.to_string(),
             ]);
         }
@@ -37,6 +40,7 @@ pub(super) fn print_report(report: &GroupReport, findings: &[GroupFinding], now_
     print_line(printable(&format!("{group}: {kind} group, {state}, coordinated by node {coordinator}")));
     for finding in findings {
         print_line(printable(format!("{}. {}", finding.sentence, finding.advice).trim_end()));
+        finding.commands.iter().for_each(|command| print_line(format!("  {command}")));
     }
     if !report.partitions.is_empty() {
         print_line("");
@@ -95,6 +99,15 @@ fn print_rebalance(rebalance: &Rebalance, now_ms: WallMillis) {
     print_line(format!("  {age} ago: {}", printable(&rebalance.sentence)));
     for detail in rebalance_details(rebalance) {
         print_line(format!("    {}", printable(&detail)));
+    }
+}
+
+/// A share group's problem replaces a favourable trend.
+fn diagnosis(lag: &GroupLag, problem: Option<&ShareProblem>) -> String {
+    match (problem, lag.trend) {
+        (None, _) => trend(lag),
+        (Some(problem), LagTrend::Growing | LagTrend::Stalled) => format!("{}, {}", lag.trend.name(), problem.name()),
+        (Some(problem), _) => problem.name().to_owned(),
     }
 }
 

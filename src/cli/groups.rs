@@ -1,5 +1,6 @@
 //! `ottla groups`: list and describe groups of all four types, move their offsets, delete them.
 
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::{ArgGroup, Args, Subcommand};
@@ -11,10 +12,10 @@ use super::output::{confirm, print_json, warn_of_silent};
 use super::{print_error, print_line};
 use ottla_base::phrases::{counted, printable};
 use ottla_client::KafkaClient;
-use ottla_client::facts::GroupOverviews;
+use ottla_client::facts::{GroupOverviews, share_problems};
 use ottla_tools::groups::{
     GroupFinding, GroupHealth, GroupReport, IdleGroup, ResetTarget, TopicChoice, apply_reset, delete_group,
-    delete_offsets, overviews_by_admin_api, plan_reset,
+    delete_offsets, finding, overviews_by_admin_api, plan_reset,
 };
 
 const NO_FACTS: &str = "ottla: time lag, lag trends and rebalance history are unavailable: the group coordinator is \
@@ -50,7 +51,10 @@ enum GroupAction {
         #[arg(long)]
         topic: Option<String>,
     },
-    /// Show a group's lag per partition, its members, and why it rebalanced.
+    /// Show a group's lag per partition, its members, and why it lags or rebalanced.
+    ///
+    /// For a group that is stalled or falling behind, the output names the partition, its consumer, and the record or
+    /// the hot key. For a share group, it also reports expired locks, redeliveries and failed dead-letter writes.
     Describe {
         /// The group ID.
         group: String,
@@ -140,9 +144,19 @@ impl GroupsArgs {
             found => (found?, true),
         };
         warn_of_silent(&found.silent);
+        let mut problems = BTreeMap::new();
+        if has_facts && found.groups.iter().any(|group| group.group_type == "share") {
+            problems = share_problems(client, topic).await?;
+        }
         match topic {
-            _ if self.json => print_json(&found),
-            _ if !found.groups.is_empty() => print_overviews(&found.groups, has_facts),
+            _ if self.json => {
+                let mut listed = json!(found);
+                for (place, group) in found.groups.iter().enumerate() {
+                    listed["groups"][place]["problem"] = json!(problems.get(&group.group));
+                }
+                print_json(&listed);
+            }
+            _ if !found.groups.is_empty() => print_overviews(&found.groups, &problems, has_facts),
             Some(topic) => print_error(&format!(
                 "No group consumes {}. Only groups that you are authorized to describe were checked.",
                 printable(topic)
@@ -153,7 +167,8 @@ impl GroupsArgs {
     }
 
     async fn describe(&self, client: &KafkaClient, group: &str) -> Result<(), String> {
-        let report = GroupReport::of(client, group).await?.ok_or_else(|| no_such(group))?;
+        let mut report = GroupReport::of(client, group).await?.ok_or_else(|| no_such(group))?;
+        report.backlog_keys = report.sample_keys(client).await;
         let mut findings = report.findings(client.env().wall_ms());
         match report.counted_since_ms {
             Some(_) => findings.extend(holding_transactions(client, &report.topics()).await),
@@ -249,8 +264,7 @@ async fn holding_transactions(client: &KafkaClient, topics: &[&str]) -> Vec<Grou
     });
     warn_of_silent(&open.silent);
     let holding = open.transactions.iter().filter(|transaction| transaction.holds_back());
-    let health = GroupHealth::Troubled;
-    holding.map(|it| GroupFinding { health, sentence: it.to_string(), advice: it.advice() + "." }).collect()
+    holding.map(|it| finding(GroupHealth::Troubled, &it.to_string(), &(it.advice() + "."))).collect()
 }
 
 fn no_such(group: &str) -> String {

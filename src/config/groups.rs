@@ -259,7 +259,7 @@ mod tests {
     fn every_key_is_described_with_its_source() {
         let all = config(&[("group.share.session.timeout.ms", "50000")])
             .describe_group(&map(&[("consumer.session.timeout.ms", "46000")]));
-        assert_eq!(all.len(), GROUP_ROWS.len() - 5, "all but the hidden ones");
+        assert_eq!(all.len(), GROUP_ROWS.len() - 6, "all but the hidden ones");
         let own = config(&[]).describe_group(&map(&[("streams.num.warmup.replicas", "5")]));
         assert!(own.iter().any(|described| described.name == "streams.num.warmup.replicas"));
         let one = |name: &str| all.iter().find(|described| described.name == name).unwrap();

@@ -1,4 +1,4 @@
-//! The settings of delay topics, and of the back-off of share groups. Pure.
+//! The settings of delay topics, and Ottla's own settings of share groups. Pure.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +10,8 @@ use ottla_base::ids::{Offset, check_topic_name};
 pub const DELAY_TARGET: &str = "ottla.delay.target";
 /// The topic setting that pauses the delivery.
 pub const DELAY_PAUSED: &str = "ottla.delay.paused";
+/// The group setting that limits the records of a share fetch.
+pub const SHARE_POLL_RECORDS: &str = "ottla.share.max.poll.records";
 /// Starts the name of every setting of a delay topic.
 pub const DELAY_PREFIX: &str = "ottla.delay.";
 
@@ -37,6 +39,12 @@ pub fn share_backoff_ms(config: &Config, own: &BTreeMap<String, String>) -> (u64
     let settings = LaterGroupSettings::read(&|name: &str| config.own_or_inherited(group_row(name)?, own));
     let first_ms = settings.ottla_share_backoff_ms.unsigned_abs();
     (first_ms, settings.ottla_share_backoff_max_ms.unsigned_abs().max(first_ms))
+}
+
+/// The most records that a fetch acquires for a share group with these settings of its own, if it has a limit.
+pub fn share_poll_records_max(config: &Config, own: &BTreeMap<String, String>) -> Option<i64> {
+    let settings = LaterGroupSettings::read(&|name: &str| config.own_or_inherited(group_row(name)?, own));
+    Some(i64::from(settings.ottla_share_max_poll_records)).filter(|records| *records > 0)
 }
 
 impl DelaySettings {

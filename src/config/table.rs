@@ -321,6 +321,10 @@ settings! {
             "The longest wait between two deliveries of a record. If it is less than ottla.share.backoff.ms, the wait \
              is always ottla.share.backoff.ms.",
             from &[("ottla.share.backoff.max.ms", 1)];
+        hidden "ottla.share.max.poll.records" ottla_share_max_poll_records: i32 = "0", AtLeast(0), PerGroup, Yes,
+            "The maximum number of records that a share consumer acquires in one fetch, even if that splits a record \
+             batch. Set it for slow jobs, whose locks would otherwise expire while they wait in the consumer. 0 leaves \
+             the limit to the consumer, as Kafka does.";
     }
 }
 

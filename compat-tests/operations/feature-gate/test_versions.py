@@ -15,7 +15,7 @@ from harness.stores import must
 from harness.volume import ask
 from harness.waiting import until
 
-FEATURE, LATEST = "ottla.version", 8
+FEATURE, LATEST = "ottla.version", 9
 
 
 def test_version_and_commit_are_reported(tmp_path: Path) -> None:
@@ -98,6 +98,15 @@ def test_pausing_a_delivery_needs_its_level(tmp_path: Path) -> None:
             cluster.ottla("topics pause-delivery later")
         cluster.ottla("upgrade finalize")
         cluster.ottla("topics pause-delivery later")
+
+
+def test_a_record_limit_for_share_groups_needs_its_level(tmp_path: Path) -> None:
+    with unfinalized(tmp_path) as cluster:
+        admin_requests.update_feature(cluster.entry.bootstrap, FEATURE, 8, UPGRADE)
+        with rejected(f"requires {FEATURE} 9"):
+            cluster.ottla("configs set --group workers ottla.share.max.poll.records=1")
+        cluster.ottla("upgrade finalize")
+        cluster.ottla("configs set --group workers ottla.share.max.poll.records=1")
 
 
 def unfinalized(work: Path) -> OperatedCluster:

@@ -53,7 +53,7 @@ def test_a_partition_without_a_commit_is_unknown_everywhere() -> None:
         consumer.commit(offsets=[TopicPartition("unknown-orders", 0, 50)], asynchronous=False)
         with Tab("reader") as tab:
             tab.go("groups?q=unknown-lag")
-            expect(tab.row("unknown-lag")).to_contain_text("Stable 1 – – –", use_inner_text=True)
+            expect(tab.row("unknown-lag")).to_contain_text("– – – classic Stable 1", use_inner_text=True)
             tab.press("unknown-lag")
             tab.shows("Lag is unknown for 1 partition without a committed offset")
             expect(tab.page.get_by_role("main").get_by_text("The group is caught up")).to_have_count(0)

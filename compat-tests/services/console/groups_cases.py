@@ -24,8 +24,9 @@ def test_groups_shown() -> None:
     with (consumer(nodes, odd, "shown-orders", name=MARKUP), consumer(nodes, "shown-new", "shown-orders", "consumer"),
           streamer(nodes, "shown-app", "shown-orders"), Tab() as tab):
         tab.go("groups?q=shown")
-        for group, cells in (("shown-new", "consumer Stable 1 0"), ("shown-app", "streams Stable 1"),
-                             ("shown-connect", "classic (connect) Stable 1"), (odd, "classic Stable 1 27")):
+        for group, cells in (("shown-new", "0 caught up 0 s consumer Stable 1"), ("shown-app", "streams Stable 1"),
+                             ("shown-connect", "classic (connect) Stable 1"), (odd, "classic Stable 1"),
+                             (odd, "shown-orders 27 ")):
             expect(tab.row(group)).to_contain_text(cells, use_inner_text=True)
         tab.audit("groups")
         tab.press(odd)

@@ -1,9 +1,12 @@
 //! The records that wait in a delay topic, and the retries of a share group.
 
+use std::collections::BTreeMap;
+
 use crate::context::Context;
 use crate::delay_topics::delayed_partitions;
 use ottla_admin::delays::{
-    DelaySourcesInquiry, DelayedPartition, DelaysInquiry, ShareRetries, ShareRetriesInquiry, sources_among,
+    DelaySourcesInquiry, DelayedPartition, DelaysInquiry, ShareProblem, ShareProblemsRequest, ShareRetries,
+    ShareRetriesInquiry, sources_among,
 };
 use ottla_base::error::ApiError;
 use ottla_broker::share::retries_of;
@@ -28,5 +31,30 @@ pub(super) async fn of_group(ctx: &Context, asked: ShareRetriesInquiry) -> Resul
     ctx.require(Operation::Describe, ResourceType::Group, &asked.group)?;
     let all = retries_of(&ctx.services.share_groups, Some(&asked.group)).into_iter();
     let shown = all.filter(|partition| ctx.may(Operation::Describe, ResourceType::Topic, &partition.topic));
-    Ok(shown.fold(ShareRetries::default(), |sum, partition| sum.plus(partition.retries)))
+    let mut sum = ShareRetries { is_complete: true, ..ShareRetries::default() };
+    shown.for_each(|partition| sum.add(partition.retries));
+    Ok(sum)
+}
+
+/// As in a list of groups, Describe on the cluster is enough to see a group.
+pub(super) async fn problems(
+    ctx: &Context,
+    request: ShareProblemsRequest,
+) -> Result<BTreeMap<String, ShareProblem>, ApiError> {
+    let access = ctx.access();
+    let may = |resource, name: &str| access.as_ref().is_none_or(|it| it.may(Operation::Describe, resource, name));
+    let may_list = may(ResourceType::Cluster, CLUSTER_NAME);
+    let now_ms = ctx.services.env.wall_ms();
+    let mut problems = BTreeMap::new();
+    for partition in retries_of(&ctx.services.share_groups, None) {
+        if let Some(problem) = partition.retries.problem(now_ms)
+            && request.topic.as_deref().is_none_or(|topic| *topic == *partition.topic)
+            && (may_list || may(ResourceType::Group, &partition.group))
+            && may(ResourceType::Topic, &partition.topic)
+        {
+            let worst = problems.entry(partition.group.to_string()).or_insert(problem);
+            *worst = problem.max(*worst);
+        }
+    }
+    Ok(problems)
 }

@@ -31,7 +31,7 @@ use ottla_admin::Inquiry;
 use ottla_admin::balancing::BalancingInquiry;
 use ottla_admin::clients::ClientsInquiry;
 use ottla_admin::damage::SkipDamaged;
-use ottla_admin::delays::{DelaySourcesInquiry, DelaysInquiry, ShareRetriesInquiry};
+use ottla_admin::delays::{DelaySourcesInquiry, DelaysInquiry, ShareProblemsRequest, ShareRetriesInquiry};
 use ottla_admin::framing::{ANSWER_BYTES_MAX, AnswerHead, INQUIRY_API, QUESTION_BYTES_MAX, split_question};
 use ottla_admin::group_pages::GroupPageInquiry;
 use ottla_admin::groups::{FindUnread, InspectGroup, LagHistoryInquiry, ListGroupOverviews};
@@ -65,6 +65,7 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         LagHistoryInquiry::NAME => run(ctx, json, groups::history).await,
         FindUnread::NAME => Box::pin(run(ctx, json, groups::unread)).await,
         ShareRetriesInquiry::NAME => run(ctx, json, delays::of_group).await,
+        ShareProblemsRequest::NAME => run(ctx, json, delays::problems).await,
         DelaysInquiry::NAME => run(ctx, json, delays::of_topic).await,
         DelaySourcesInquiry::NAME => run(ctx, json, delays::sources).await,
         RolesInquiry::NAME => run(ctx, json, roles::answer).await,

@@ -4,6 +4,7 @@
 //! * A session begins with epoch 0 and ends with -1, which frees the member's records.
 //! * Partitions without records or an error are left out, but for those with acknowledgements. The first answer of a
 //!   session names all that were read.
+//! * Not in Kafka: a group's `ottla.share.max.poll.records` is a strict limit in every version and acquire mode.
 //! * Above a quota nothing is acquired: a member that has to wait could not acknowledge in time.
 
 use kafka_protocol::messages::ShareFetchRequest;
@@ -70,6 +71,9 @@ pub async fn handle(ctx: &Context, request: ShareFetchRequest) -> Reply<Body> {
     Reply::Later(Box::pin(async move {
         let (acknowledged, acquired) = tokio::join!(acknowledged, acquire(&ctx, &fetch, &targets));
         let bytes = acquired.bytes();
+        if let Some(client) = ctx.registered().filter(|_| bytes > 0) {
+            client.received(bytes);
+        }
         let AcquiredRecords { shared, deferred, memory } = acquired;
         if is_final {
             ctx.services.share_groups.end_session(&member);

@@ -22,12 +22,12 @@ use crate::share::ShareOffsets;
 use ottla_admin::group_pages::{GroupPage, GroupPageInquiry};
 use ottla_admin::groups::{
     CoordinatedGroups, FindUnread, GroupFacts, GroupLag, GroupOverview, GroupPartitionLag, LAG_HISTORY_STEP_MS,
-    RECENT_REBALANCES_MS, UnreadRecords,
+    LagTrend, RECENT_REBALANCES_MS, UnreadRecords,
 };
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::internal_topics::CONSUMER_OFFSETS;
-use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition, TopicName, WallMillis};
+use ottla_base::ids::{BrokerId, DELAY_GROUP_PREFIX, Offset, PartitionIndex, TopicIdPartition, TopicName, WallMillis};
 use ottla_client::{Destination, KafkaClient, RetryPolicy};
 use ottla_coordinator::GroupCoordinator;
 use ottla_coordinator::group::{GroupId, GroupStanding, OffsetPace, PacedOffset, ReadGroupStandings};
@@ -57,10 +57,21 @@ pub struct GroupLags {
     share_offsets: Arc<ShareOffsets>,
     client: KafkaClient,
     pub unread: UnreadLookups,
-    /// The start offsets of share groups as questions saw them, by a hash of the group's id.
+    /// The finished records of share groups as requests saw them, by a hash of the group's id.
     share_paces: Mutex<BTreeMap<(u64, TopicIdPartition), OffsetPace>>,
     history: Mutex<LagHistory>,
     is_keeping_history: AtomicBool,
+}
+
+/// The lag of a group in one topic, for metrics.
+pub struct GroupTopicLag {
+    pub group: GroupId,
+    pub topic: TopicName,
+    pub members: usize,
+    /// The age of the oldest unread record, if it is known.
+    pub time_ms: Option<i64>,
+    /// The partitions whose trend is [`LagTrend::Stalled`].
+    pub stalled: Vec<PartitionIndex>,
 }
 
 /// A group with what is known of each partition that it has an offset of.
@@ -160,16 +171,8 @@ impl GroupLags {
 
     /// The age of the oldest unread record of each group in each topic, in milliseconds, where it is known.
     pub async fn lag_times(&self) -> Vec<(GroupId, TopicName, i64)> {
-        let (mut shards, mut waits, mut times) = (self.ready_shards().await.0, LagWaits::new(SCRAPE_TIMEOUT), vec![]);
-        while !shards.is_empty() {
-            let standings = self.next_standings(&mut shards, &ReadGroupStandings::All).await.0;
-            let (measured, now) = (self.measure(standings, &|_| true, &mut waits).await, self.env.wall_ms());
-            for group in &measured {
-                let id = &group.standing.listed.group;
-                times.extend(group.by_topic(now).filter_map(|(topic, lag)| Some((id.clone(), topic, lag.time_ms?))));
-            }
-        }
-        times
+        let lags = topic_lags(self).await.into_iter();
+        lags.filter_map(|lag| Some((lag.group, lag.topic, lag.time_ms?))).collect()
     }
 
     /// Samples the requested groups, and as many others as one batch holds.
@@ -240,7 +243,11 @@ impl GroupLags {
             let offsets = std::mem::take(&mut standing.offsets);
             let shown = offsets.chunk_by(|one, next| one.id.topic == next.id.topic).filter(|it| topics(&it[0].topic));
             let mut partitions = Vec::with_capacity(offsets.len());
-            partitions.extend(shown.flatten().cloned().map(|at| MeasuredPartition { at, undone: None, unread: None }));
+            // These groups only store the progress of a delay topic or of `ottla redrive`, so they cannot stall.
+            let is_stored_progress = |prefix: &&str| standing.listed.group.starts_with(*prefix);
+            let has_trend = standing.members > 0 || ![DELAY_GROUP_PREFIX, "redrive-"].iter().any(is_stored_progress);
+            let paced = shown.flatten().map(|at| PacedOffset { pace: at.pace.filter(|_| has_trend), ..at.clone() });
+            partitions.extend(paced.map(|at| MeasuredPartition { at, undone: None, unread: None }));
             MeasuredGroup { standing, partitions, uncommitted: BTreeSet::new() }
         };
         let mut groups: Vec<MeasuredGroup> = all.into_iter().map(visible).collect();
@@ -290,13 +297,15 @@ impl GroupLags {
     async fn add_share_offsets(&self, group: &mut MeasuredGroup) {
         let GroupStanding { listed, shared, .. } = &group.standing;
         let ids: Vec<TopicIdPartition> = shared.iter().map(|shared| shared.id).collect();
-        let progress = self.share_offsets.progress(&listed.group, &ids).await;
+        let progress = self.share_offsets.progress_with_counts(&listed.group, &ids).await;
         let (mut hasher, mut paces, now) = (DefaultHasher::new(), self.share_paces.lock(), self.env.wall_ms());
         listed.group.hash(&mut hasher);
-        for (shared, progress) in shared.iter().zip(progress).filter(|(_, progress)| progress.start >= 0) {
+        for (shared, (progress, finished)) in shared.iter().zip(progress).filter(|(_, (it, _))| it.start >= 0) {
+            // One long job holds the start offset, while the group goes on finishing others.
+            let finished = progress.start.saturating_add(finished);
             let key = (hasher.finish(), shared.id);
-            let mut pace = paces.get(&key).copied().unwrap_or(OffsetPace::new(now, progress.start));
-            pace.note(now, progress.start);
+            let mut pace = paces.get(&key).copied().unwrap_or(OffsetPace::new(now, finished));
+            pace.note(now, finished);
             if paces.len() < SHARE_PACES_MAX {
                 paces.insert(key, pace);
             }
@@ -325,6 +334,28 @@ impl GroupLags {
             }
         }
     }
+}
+
+/// The lag of each of this broker's groups in each topic, within the time limits of a metrics scrape.
+pub async fn topic_lags(lags: &GroupLags) -> Vec<GroupTopicLag> {
+    let mut shards = lags.ready_shards().await.0;
+    let mut waits = LagWaits::new(SCRAPE_TIMEOUT);
+    let mut found = Vec::new();
+    while !shards.is_empty() {
+        let standings = lags.next_standings(&mut shards, &ReadGroupStandings::All).await.0;
+        let measured = lags.measure(standings, &|_| true, &mut waits).await;
+        let now = lags.env.wall_ms();
+        for group in &measured {
+            found.extend(group.by_topic(now).map(|(topic, lag)| GroupTopicLag {
+                group: group.standing.listed.group.clone(),
+                members: group.standing.members,
+                time_ms: lag.time_ms,
+                stalled: if lag.trend == LagTrend::Stalled { group.stalled(&topic, now) } else { Vec::new() },
+                topic,
+            }));
+        }
+    }
+    found
 }
 
 /// Samples the lag of this broker's groups for ever. Returns at once if another call is doing that.
@@ -376,6 +407,12 @@ impl MeasuredGroup {
             lags.insert(topic.clone(), summed(partitions, self.uncommitted.contains(topic), now));
         }
         lags.into_iter()
+    }
+
+    fn stalled(&self, topic: &TopicName, now: WallMillis) -> Vec<PartitionIndex> {
+        let first = self.partitions.partition_point(|it| it.at.topic < *topic);
+        let of_topic = self.partitions[first..].iter().take_while(|it| it.at.topic == *topic);
+        of_topic.filter(|it| it.lag(now).lag.trend == LagTrend::Stalled).map(|it| it.at.id.partition).collect()
     }
 
     fn overview(&self, now: WallMillis) -> GroupOverview {

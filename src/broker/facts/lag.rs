@@ -50,7 +50,13 @@ impl PacedLag {
             return GroupLag { trend: LagTrend::Stalled, catch_up_ms: None, ..sum.lag };
         }
         // The sum may shrink while one partition never catches up.
-        let lag = sum.with_trend().lag;
+        let mut lag = sum.with_trend().lag;
+        // Many partitions that keep up would hide one that is far behind and growing.
+        let is_far_behind = |part: &PacedLag| part.lag.time_ms >= Some(OffsetPace::WINDOW_MS);
+        let has_runaway = parts.iter().any(|part| part.lag.trend == LagTrend::Growing && is_far_behind(part));
+        if lag.trend == LagTrend::Steady && has_runaway {
+            lag.trend = LagTrend::Growing;
+        }
         GroupLag { catch_up_ms: lag.catch_up_ms.filter(|_| !has(LagTrend::Growing)), ..lag }
     }
 
@@ -149,6 +155,16 @@ mod tests {
         assert_eq!(growing.trend, LagTrend::Growing);
         let mixed = PacedLag::sum(&[part(400, 90.0), part(400, 5.0)]);
         assert_eq!((mixed.trend, mixed.catch_up_ms), (LagTrend::Shrinking, None));
+    }
+
+    #[test]
+    fn partitions_that_keep_up_do_not_hide_one_that_falls_behind() {
+        let trend = |age_ms| {
+            let mut parts = vec![PacedLag::new(900, Some(1000.0), None, &unread(100, 1000.0)); 30];
+            parts.push(PacedLag::new(400, Some(1000.0), None, &unread(age_ms, 1500.0)));
+            PacedLag::sum(&parts).trend
+        };
+        assert_eq!([trend(20_000), trend(90_000)], [LagTrend::Steady, LagTrend::Growing]);
     }
 
     #[test]

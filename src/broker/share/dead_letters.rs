@@ -5,11 +5,12 @@
 //! if the group wants copies and they fit.
 //!
 //! Invariants: a dead-letter topic has to allow it (`errors.deadletterqueue.group.enable`). The records are done with
-//! afterwards even if no copy could be made; then the log says why. A leader that dies before leaves them to the next,
-//! so that a record may have two copies. Keys and values of an encrypted topic never go to a plaintext topic.
+//! afterwards even if no copy could be made, as in Kafka; each such record is counted, and the log has its offset. A
+//! leader that dies before leaves them to the next, so that a record may have two copies. Keys and values of an
+//! encrypted topic never go to a plaintext topic.
 
 use std::collections::BTreeMap;
-use std::ops::ControlFlow;
+use std::ops::{ControlFlow, RangeInclusive};
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,13 +19,15 @@ use arc_swap::ArcSwap;
 use bytes::Bytes;
 
 use super::hosted::{DeadLetterCounts, HostedSharePartition};
+use crate::facts::remedies::clipped;
 use crate::handles::BrokerHandles;
 use crate::internal_topics::TopicCreator;
+use ottla_admin::delays::{DeadLetterCause, DeadLetterFailure, RecordRange, ShareRetries};
 use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex, TopicId};
 use ottla_client::{ClientError, Destination, KafkaClient, RetryPolicy, produce_request, produced_offset};
-use ottla_config::Config;
+use ottla_config::{Config, GroupSettings};
 use ottla_metadata::{ClusterImage, Metadata, MutationQuota, NewTopic, ResourceKind};
 use ottla_partitions::share::{DeadLetters, GiveUpReason};
 use ottla_partitions::{Isolation, ReadRequest};
@@ -45,6 +48,8 @@ const BATCH_BYTES: usize = 512 << 10;
 const READ_BYTES: usize = 1 << 20;
 /// Decoded records are kept up to about this size.
 const KNOWN_BYTES_MAX: usize = 32 << 20;
+/// The name and the error that are kept of a failure are cut to this size.
+const MESSAGE_BYTES_MAX: usize = 400;
 const NAME: &str = "errors.deadletterqueue.topic.name";
 const ENCRYPT: &str = "ottla.encrypt";
 
@@ -69,6 +74,14 @@ struct DeadLetterTopic {
     is_encrypted: bool,
 }
 
+/// Why dead-letter records were not written.
+struct WriteError {
+    cause: DeadLetterCause,
+    message: String,
+    /// The records before this offset were written.
+    from: Offset,
+}
+
 /// The originals of dead letters, read batch by batch.
 struct Originals<'a> {
     hosted: &'a HostedSharePartition,
@@ -90,24 +103,78 @@ impl DeadLetterWriter {
         }
     }
 
-    /// Copies records to the dead-letter topic of their group, if it has one.
-    pub(super) async fn copy(&self, hosted: &HostedSharePartition, letters: &[DeadLetters]) {
-        let own = self.metadata.image().settings.of(ResourceKind::Group, &hosted.key.group);
-        let settings = self.config.load().group(&own);
+    /// Copies records to the dead-letter topic of their group, if it has one. Returns the outcome as counts.
+    pub(super) async fn copy(&self, hosted: &HostedSharePartition, letters: &[DeadLetters]) -> ShareRetries {
+        let settings = self.group_settings(hosted);
         let name = settings.errors_deadletterqueue_topic_name;
         if name.is_empty() {
-            return;
+            return ShareRetries::default();
         }
         let copied = match self.dead_letter_topic(&name, hosted.key.topic).await {
             Ok(topic) => {
                 let has_copies = settings.errors_deadletterqueue_copy_record_enable && self.may_copy(hosted, &topic);
                 self.send_dead_letters(hosted, letters, &topic, has_copies).await
             }
-            Err(why) => Err(why),
+            Err(error) => Err(error),
         };
-        if let Err(why) = copied {
-            let records: i64 = letters.iter().map(|letters| letters.last - letters.first + 1).sum();
-            tracing::warn!(share_partition = %hosted.key, topic = name, records, why, "dead-letter write failed");
+        match copied {
+            Ok(()) => ShareRetries { last_dead_letter_ms: Some(self.env.wall_ms()), ..ShareRetries::default() },
+            Err(error) => {
+                let ranges = unwritten(letters, error.from);
+                let records = ranges.iter().map(|range| range.end() - range.start() + 1).sum();
+                self.failed(hosted, &name, records, &ranges, error)
+            }
+        }
+    }
+
+    /// Counts rejected or discarded records as failures if their group names a dead-letter topic, but the cluster's
+    /// `share.version` has none.
+    pub(super) fn without_feature(&self, hosted: &HostedSharePartition, records: i64) -> Option<ShareRetries> {
+        if records == 0 || self.metadata.image().features.share_version() >= 2 {
+            return None;
+        }
+        let name = self.group_settings(hosted).errors_deadletterqueue_topic_name;
+        let error = WriteError::new(DeadLetterCause::FeatureDisabled, "dead-letter topics require share.version 2");
+        (!name.is_empty()).then(|| self.failed(hosted, &name, records, &[], error))
+    }
+
+    fn group_settings(&self, hosted: &HostedSharePartition) -> GroupSettings {
+        self.config.load().group(&self.metadata.image().settings.of(ResourceKind::Group, &hosted.key.group))
+    }
+
+    /// Logs a failed write to the dead-letter topic `name`, and returns it as counts.
+    fn failed(
+        &self,
+        hosted: &HostedSharePartition,
+        name: &str,
+        records: i64,
+        ranges: &[RangeInclusive<Offset>],
+        error: WriteError,
+    ) -> ShareRetries {
+        let source = hosted.partition.topic();
+        tracing::warn!(
+            share_partition = %hosted.key, topic = name, records, %source, offsets = ?ranges, why = error.message,
+            "dead-letter write failed"
+        );
+        let at_ms = self.env.wall_ms();
+        let named = |range: &RangeInclusive<Offset>| RecordRange {
+            topic: source.to_string(),
+            partition: hosted.key.partition,
+            first: *range.start(),
+            last: *range.end(),
+            at_ms,
+        };
+        let failure = DeadLetterFailure {
+            at_ms,
+            topic: clipped(name, MESSAGE_BYTES_MAX),
+            cause: error.cause,
+            message: clipped(&error.message, MESSAGE_BYTES_MAX),
+        };
+        ShareRetries {
+            failed_dead_letters: records,
+            last_dead_letter_failure: Some(failure),
+            failed_ranges: ranges.iter().map(named).collect(),
+            ..ShareRetries::default()
         }
     }
 
@@ -128,25 +195,27 @@ impl DeadLetterWriter {
     }
 
     /// The topic, if it may take dead letters. It is created if that is allowed, and is then encrypted if `source` is.
-    async fn dead_letter_topic(&self, name: &str, source: TopicId) -> Result<DeadLetterTopic, String> {
+    async fn dead_letter_topic(&self, name: &str, source: TopicId) -> Result<DeadLetterTopic, WriteError> {
         let config = self.config.load();
         let prefix = &config.broker().errors_deadletterqueue_topic_name_prefix;
         if name.starts_with("__") || !name.starts_with(&**prefix) {
-            return Err(format!("{NAME} must start with {prefix:?} (errors.deadletterqueue.topic.name.prefix)"));
+            let why = format!("{NAME} must start with {prefix:?} (errors.deadletterqueue.topic.name.prefix)");
+            return Err(WriteError::new(DeadLetterCause::WrongPrefix, &why));
         }
         if self.metadata.image().topics.by_name(name).is_none() {
             if !config.broker().errors_deadletterqueue_auto_create_topics_enable {
-                return Err(
-                    "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false".into()
-                );
+                let why = "the topic does not exist, and errors.deadletterqueue.auto.create.topics.enable is false";
+                return Err(WriteError::new(DeadLetterCause::MissingTopic, why));
             }
             self.create_dead_letter_topic(name, source).await;
         }
         let image = self.metadata.image();
-        let topic = image.topics.by_name(name).ok_or("the topic could not be created")?;
+        let not_created = || WriteError::new(DeadLetterCause::MissingTopic, "the topic could not be created");
+        let topic = image.topics.by_name(name).ok_or_else(not_created)?;
         let settings = config.topic(&image.settings.of(ResourceKind::Topic, name));
         if !settings.errors_deadletterqueue_group_enable {
-            return Err("errors.deadletterqueue.group.enable is false for the topic".into());
+            let why = "errors.deadletterqueue.group.enable is false for the topic";
+            return Err(WriteError::new(DeadLetterCause::NotEnabled, why));
         }
         let message_bytes_max = usize::try_from(settings.max_message_bytes).unwrap_or(0);
         let is_encrypted = stores_encryption(&image, name);
@@ -188,7 +257,7 @@ impl DeadLetterWriter {
         letters: &[DeadLetters],
         topic: &DeadLetterTopic,
         has_copies: bool,
-    ) -> Result<(), String> {
+    ) -> Result<(), WriteError> {
         let partitions = PartitionIndex::try_from(topic.partitions).unwrap_or(PartitionIndex::MAX).max(1);
         let partition = hosted.key.partition % partitions;
         let from = self.metadata.image().topics.by_id(hosted.key.topic).map(|topic| topic.name.to_string());
@@ -198,6 +267,7 @@ impl DeadLetterWriter {
         let record_bytes_max = topic.message_bytes_max;
         let mut originals = Originals { hosted, known: BTreeMap::new(), read: (0, 0), record_bytes_max };
         let mut batch = BatchBuilder::new(now_ms);
+        let mut unwritten_from = Offset::MIN;
         for (letters, offset) in
             letters.iter().flat_map(|letters| (letters.first..=letters.last).map(move |at| (letters, at)))
         {
@@ -211,14 +281,17 @@ impl DeadLetterWriter {
             let content = original.filter(|content| size(content) <= topic.message_bytes_max).unwrap_or_default();
             if !batch.is_empty() && batch.size_bytes() + size(&content) > bytes_max {
                 let full = std::mem::replace(&mut batch, BatchBuilder::new(now_ms));
-                self.store_dead_letters((&topic.name, partition), full, &hosted.letters).await?;
+                let stored = self.store_dead_letters((&topic.name, partition), full, &hosted.letters).await;
+                stored.map_err(|error| WriteError::of_produce(error, unwritten_from))?;
+                unwritten_from = offset;
             }
             batch.push(now_ms, content.0.as_deref(), content.1.as_deref(), &headers);
         }
-        match batch.is_empty() {
-            true => Ok(()),
-            false => self.store_dead_letters((&topic.name, partition), batch, &hosted.letters).await,
+        if batch.is_empty() {
+            return Ok(());
         }
+        let stored = self.store_dead_letters((&topic.name, partition), batch, &hosted.letters).await;
+        stored.map_err(|error| WriteError::of_produce(error, unwritten_from))
     }
 
     /// Has the leader store a batch on all replicas in sync.
@@ -227,7 +300,7 @@ impl DeadLetterWriter {
         (topic, partition): (&str, PartitionIndex),
         batch: BatchBuilder,
         counts: &DeadLetterCounts,
-    ) -> Result<(), String> {
+    ) -> Result<(), ClientError> {
         let records = batch.count() as u64;
         let request = produce_request(topic, partition, batch.build(), TIMEOUT);
         let attempt = || async {
@@ -241,10 +314,37 @@ impl DeadLetterWriter {
             }
             stored
         };
-        self.client.retry(attempt).await.map_err(|error| error.to_string())?;
+        self.client.retry(attempt).await?;
         counts.records.fetch_add(records, Ordering::Relaxed);
         Ok(())
     }
+}
+
+impl WriteError {
+    fn new(cause: DeadLetterCause, message: &str) -> WriteError {
+        WriteError { cause, message: message.to_owned(), from: Offset::MIN }
+    }
+
+    fn of_produce(error: ClientError, from: Offset) -> WriteError {
+        let cause = match error.code() {
+            ErrorCode::TopicAuthorizationFailed | ErrorCode::ClusterAuthorizationFailed => DeadLetterCause::Denied,
+            code if is_retriable(code) || ottla_client::is_retriable(code) => DeadLetterCause::Unavailable,
+            _ => DeadLetterCause::Rejected,
+        };
+        WriteError { cause, message: error.into(), from }
+    }
+}
+
+/// The offsets of `letters` from `from` on, with adjacent ranges joined.
+fn unwritten(letters: &[DeadLetters], from: Offset) -> Vec<RangeInclusive<Offset>> {
+    let mut ranges: Vec<RangeInclusive<Offset>> = Vec::new();
+    for letters in letters.iter().filter(|letters| letters.last >= from) {
+        match ranges.last_mut() {
+            Some(before) if before.end() + 1 == letters.first => *before = *before.start()..=letters.last,
+            _ => ranges.push(letters.first.max(from)..=letters.last),
+        }
+    }
+    ranges
 }
 
 /// True if every broker encrypts the topic. This broker's default says nothing about the others.
@@ -315,5 +415,18 @@ impl Originals<'_> {
             }
         }
         self.known.get(&offset).cloned()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn records_that_were_written_before_a_failure_are_not_counted() {
+        let ranges = [(0, 1), (3, 5), (6, 6), (9, 9)];
+        let letters = ranges.map(|(first, last)| DeadLetters { first, last, count: 1, reason: None });
+        assert_eq!(unwritten(&letters, Offset::MIN), [0..=1, 3..=6, 9..=9]);
+        assert_eq!(unwritten(&letters, 4), [4..=6, 9..=9]);
     }
 }

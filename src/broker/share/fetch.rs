@@ -20,7 +20,7 @@ use ottla_base::env::Env;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, TopicIdPartition};
 use ottla_base::memory::{RecordMemory, Reservation};
-use ottla_partitions::share::{AcquireRequest, AcquiredRange, LogBatch, NextRead};
+use ottla_partitions::share::{AcquireRequest, AcquiredRange, LogBatch, NextRead, count_share_fetch};
 use ottla_partitions::{FetchWait, Read, ReadRequest};
 use ottla_records::{BatchHeader, CommittedBatches, gaps};
 
@@ -102,7 +102,7 @@ impl ShareFetch {
             let readable = self.readable_bytes(&targets);
             if left.is_zero() || readable >= self.bytes_min.clamp(1, self.bytes_max.max(1)) {
                 let (bytes_max, mut memory) = self.reserve(groups, readable, is_streamed).await;
-                let shared = ShareFetch { bytes_max, ..self.clone() }.acquire(groups, &targets).await;
+                let shared = self.limited(bytes_max).acquire(groups, &targets).await;
                 if left.is_zero() || !shared.is_empty() {
                     let bytes = shared.iter().flat_map(|(_, records)| records).map(SharedRecords::bytes).sum();
                     memory.settle(if is_streamed { 0 } else { bytes });
@@ -111,6 +111,13 @@ impl ShareFetch {
             }
             groups.env.timeout(left, wait.news()).await;
         }
+    }
+
+    /// This fetch with the group's limit of records, which is always strict, and at most `bytes_max`.
+    fn limited(&self, bytes_max: usize) -> ShareFetch {
+        let limit = self.settings.records_max;
+        let records_max = limit.map_or(self.records_max, |limit| limit.min(self.records_max));
+        ShareFetch { bytes_max, records_max, is_strict: self.is_strict || limit.is_some(), ..self.clone() }
     }
 
     /// The most bytes to acquire, and the memory for them.
@@ -152,7 +159,8 @@ impl ShareFetch {
                 Ok(hosted) => self.acquire_from(groups, hosted, records, bytes).await,
                 Err(code) => Err(*code),
             };
-            if let Ok(read) = &read {
+            if let (Ok(hosted), Ok(read)) = (hosted, &read) {
+                count_share_fetch(&hosted.partition, read.bytes() as u64, read.count().unsigned_abs());
                 (records, bytes) = (records + read.count(), bytes + read.bytes());
             }
             if read.as_ref().map_or(true, |read| !read.acquired.is_empty()) {

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::dead_letters::DeadLetterWriter;
 use super::hosted::HostedSharePartition;
 use super::persister::SharePersister;
-use super::retries::{DiscardedRecords, PartitionRetries, SuspendedWaits};
+use super::retries::{PartitionRetries, RetryCounters, SuspendedWaits};
 use super::sessions::{ShareMemberId, ShareSessions};
 use crate::handles::BrokerHandles;
 use crate::internal_topics::TopicCreator;
@@ -26,7 +26,7 @@ use crate::offset_lookups::{Lookup, locate, special};
 use ottla_base::env::{BoxFuture, Env};
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{KafkaUuid, Offset, PartitionIndex, TopicIdPartition};
-use ottla_config::queues::share_backoff_ms;
+use ottla_config::queues::{share_backoff_ms, share_poll_records_max};
 use ottla_config::{Config, GroupSettings, OffsetReset};
 use ottla_coordinator::share::{ReadShareState, SharePartitionKey};
 use ottla_metadata::{Metadata, ResourceKind};
@@ -41,7 +41,7 @@ pub struct ShareGroups {
     partitions: Partitions,
     pub(super) persister: Arc<SharePersister>,
     pub(super) dead_letters: DeadLetterWriter,
-    pub(super) discarded: DiscardedRecords,
+    pub(super) counters: RetryCounters,
     pub(super) suspended: SuspendedWaits,
     /// The origin of the times of locks.
     born: Instant,
@@ -83,7 +83,7 @@ impl ShareGroups {
             partitions: handles.partitions.clone(),
             persister: Arc::clone(persister),
             dead_letters: DeadLetterWriter::new(handles, topics),
-            discarded: DiscardedRecords::new(),
+            counters: RetryCounters::new(),
             suspended: SuspendedWaits::default(),
             born: handles.env.now(),
             sessions: Mutex::default(),
@@ -145,7 +145,9 @@ impl ShareGroups {
         let own = image.settings.of(ResourceKind::Group, group);
         let config = self.config.load();
         let (first_ms, max_ms) = share_backoff_ms(&config, &own);
-        ShareSettings::of(&config.group(&own), ShareBackoff { first_ms, max_ms }, image.features.share_version() >= 2)
+        let has_queues = image.features.share_version() >= 2;
+        let settings = ShareSettings::of(&config.group(&own), ShareBackoff { first_ms, max_ms }, has_queues);
+        ShareSettings { records_max: share_poll_records_max(&config, &own), ..settings }
     }
 
     /// The share partition of a partition that this broker leads. The first member that asks has it loaded.
@@ -201,6 +203,10 @@ impl ShareGroups {
             ErrorCode::InvalidRequest => ErrorCode::UnknownServerError,
             _ => ErrorCode::OffsetNotAvailable,
         })?;
+        if stored.start < 0 {
+            // The counts are those of a deleted group with the same ID.
+            self.counters.forget(&hosted.key);
+        }
         let start = match stored.start {
             0.. => stored.start,
             _ => first_offset(&hosted.partition, settings.reset, self.env.wall_ms()).await?,
@@ -290,8 +296,7 @@ pub async fn await_free_session(groups: &ShareGroups, sessions_max: usize) {
 /// The retries in every share partition that this broker knows, or in those of one group.
 pub fn retries_of(groups: &ShareGroups, group: Option<&str>) -> Vec<PartitionRetries> {
     let is_asked = |key: &SharePartitionKey| group.is_none_or(|group| *key.group == *group);
-    let mut all = groups.discarded.all();
-    all.retain(|key, _| is_asked(key));
+    let mut all = groups.counters.of(group);
     for hosted in groups.all_hosted().into_iter().filter(|hosted| is_asked(&hosted.key)) {
         let Some(waiting) = hosted.waiting() else { continue };
         let new = || PartitionRetries::new(&hosted.key, hosted.partition.topic());
@@ -308,6 +313,8 @@ pub struct ShareSettings {
     pub lock_ms: i32,
     reset: OffsetReset,
     backoff: ShareBackoff,
+    /// `ottla.share.max.poll.records`
+    pub(super) records_max: Option<i64>,
 }
 
 impl ShareSettings {
@@ -325,7 +332,7 @@ impl ShareSettings {
             _ => Isolation::ReadUncommitted,
         };
         let (lock_ms, reset) = (settings.share_record_lock_duration_ms, settings.share_offset_reset());
-        ShareSettings { limits, isolation, lock_ms, reset, backoff }
+        ShareSettings { limits, isolation, lock_ms, reset, backoff, records_max: None }
     }
 }
 

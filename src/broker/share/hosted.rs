@@ -16,8 +16,8 @@ use ottla_base::ids::LeaderEpoch;
 use ottla_base::sabotage;
 use ottla_coordinator::share::{SharePartitionKey, WriteShareState};
 use ottla_partitions::share::{
-    Acknowledgement, AcquireRequest, Acquired, ChangeId, DeadLetters, DeliveryFigures, DeliveryLimits, NextRead,
-    ShareBackoff, SharePartition,
+    Acknowledgement, AcquireRequest, Acquired, ChangeId, DeadLetters, DeliveryEvents, DeliveryFigures, DeliveryLimits,
+    NextRead, ShareBackoff, SharePartition,
 };
 use ottla_partitions::{FetchWait, FetchWaits, Partition};
 
@@ -191,6 +191,7 @@ impl HostedSharePartition {
             let nothing = Acquired::default;
             state.records().map_or_else(nothing, |records| records.acquire(asked, &limits, now_ms))
         };
+        self.report_events(groups);
         self.watch_deadlines(groups);
         // Acquiring may have skipped offsets that hold no records for the group, and that is written too.
         self.write(groups);
@@ -239,14 +240,15 @@ impl HostedSharePartition {
             }
             state.fetches.wake();
         }
-        self.report_discarded(groups);
+        self.report_events(groups);
         self.write(groups);
     }
 
-    fn report_discarded(&self, groups: &ShareGroups) {
-        let count = self.state.lock().records().map_or(0, ShareBackoff::take_discarded);
-        if count > 0 {
-            groups.discarded.note(&groups.env, (&self.key, self.partition.topic()), count);
+    fn report_events(&self, groups: &ShareGroups) {
+        let Some(events) = self.state.lock().records().map(DeliveryEvents::take) else { return };
+        groups.counters.note(&groups.env, &self.key, self.partition.topic(), events);
+        if let Some(counts) = groups.dead_letters.without_feature(self, events.rejected + events.discarded) {
+            groups.counters.add(&self.key, self.partition.topic(), counts);
         }
     }
 
@@ -281,7 +283,7 @@ impl HostedSharePartition {
             while let Some(write) = next {
                 let outcome = of_task.persister.ask(vec![write]).await.pop();
                 next = hosted.written(&of_task, outcome.unwrap_or(Err(ErrorCode::UnknownServerError)));
-                hosted.report_discarded(&of_task);
+                hosted.report_events(&of_task);
                 hosted.watch_deadlines(&of_task);
                 hosted.copy_dead_letters(&of_task);
             }
@@ -337,7 +339,8 @@ impl HostedSharePartition {
         groups.env.spawn(async move {
             let mut next = Some(first);
             while let Some(letters) = next {
-                of_task.dead_letters.copy(&hosted, &letters).await;
+                let counts = of_task.dead_letters.copy(&hosted, &letters).await;
+                of_task.counters.add(&hosted.key, hosted.partition.topic(), counts);
                 if let Some(records) = hosted.state.lock().records() {
                     records.bury(&letters);
                 }

@@ -6,7 +6,7 @@
 //!  groups            ShareGroups: the sessions and share partitions of all groups; loading, and members that leave
 //!  hosted            one share partition: acquiring, acknowledging, writing, locks that end
 //!  fetch             reads the log for a member, and waits for records
-//!  retries           counts the records that wait for a retry, and those that have run out of retries
+//!  retries           counts expired locks, redeliveries, discarded records and failed dead-letter writes
 //!  dead_letters      DeadLetterWriter: copies the records that a group gives up to its dead-letter topic
 //!
 //!  offsets           ShareOffsets: the group coordinator's side; shows, sets and deletes the offsets of a group

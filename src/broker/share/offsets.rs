@@ -71,6 +71,15 @@ impl ShareOffsets {
 
     /// How far a share group has come, partition by partition.
     pub async fn progress(&self, group: &GroupId, ids: &[TopicIdPartition]) -> Vec<SharePartitionProgress> {
+        self.progress_with_counts(group, ids).await.into_iter().map(|(progress, _)| progress).collect()
+    }
+
+    /// As [`ShareOffsets::progress`], each with the number of finished records after its start offset.
+    pub(crate) async fn progress_with_counts(
+        &self,
+        group: &GroupId,
+        ids: &[TopicIdPartition],
+    ) -> Vec<(SharePartitionProgress, i64)> {
         let asked = ids.iter().map(|id| SummarizeShareState { key: SharePartitionKey::new(group, *id) });
         let summaries = self.persister.ask(asked.collect()).await;
         let image = self.metadata.image();
@@ -83,11 +92,11 @@ impl ShareOffsets {
         let end = |id| here(id).or_else(|| self.leader_offsets.high_watermark(id));
         let progress = |(id, summary): (&TopicIdPartition, Result<_, ErrorCode>)| {
             let Ok(ShareStateSummary { leader_epoch, start, complete_count, .. }) = summary else {
-                return SharePartitionProgress { start: -1, leader_epoch: 0, lag: -1 };
+                return (SharePartitionProgress { start: -1, leader_epoch: 0, lag: -1 }, 0);
             };
             let is_known = start >= 0 && complete_count >= 0;
             let lag = end(*id).filter(|_| is_known).map_or(-1, |end| (end - start - i64::from(complete_count)).max(0));
-            SharePartitionProgress { start, leader_epoch: leader_epoch.max(0), lag }
+            (SharePartitionProgress { start, leader_epoch: leader_epoch.max(0), lag }, i64::from(complete_count.max(0)))
         };
         ids.iter().zip(summaries).map(progress).collect()
     }

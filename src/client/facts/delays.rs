@@ -1,10 +1,14 @@
 //! The records that wait in a delay topic or in a share group, from the leaders of their partitions.
 
+use std::collections::BTreeMap;
+
 use serde::Serialize;
 
 use crate::client::KafkaClient;
 use crate::error::ClientError;
-use ottla_admin::delays::{DelayedPartition, DelaysInquiry, ShareRetries, ShareRetriesInquiry};
+use ottla_admin::delays::{
+    DelayedPartition, DelaysInquiry, ShareProblem, ShareProblemsRequest, ShareRetries, ShareRetriesInquiry,
+};
 
 /// The delivery of a delay topic. The sums are `None` unless every partition has reported them.
 #[derive(Debug, Serialize)]
@@ -51,6 +55,33 @@ pub async fn delay_overview(
 
 /// The retries of a share group on the brokers that respond.
 pub async fn share_retries(client: &KafkaClient, group: &str) -> Result<ShareRetries, ClientError> {
-    let answers = client.ask_all(&ShareRetriesInquiry { group: group.to_owned() }).await?.answers;
-    Ok(answers.into_iter().fold(ShareRetries::default(), |sum, (_, retries)| sum.plus(retries)))
+    let gathered = client.ask_all(&ShareRetriesInquiry { group: group.to_owned() }).await?;
+    let is_complete = gathered.silent.is_empty() && gathered.answers.iter().all(|(_, retries)| retries.is_complete);
+    let mut sum = ShareRetries { is_complete, ..ShareRetries::default() };
+    gathered.answers.into_iter().for_each(|(_, retries)| sum.add(retries));
+    Ok(sum)
+}
+
+/// The most severe recent problem of each share group that has one, on the brokers that respond and report problems.
+pub async fn share_problems(
+    client: &KafkaClient,
+    topic: Option<&str>,
+) -> Result<BTreeMap<String, ShareProblem>, ClientError> {
+    let gathered = match client.ask_all(&ShareProblemsRequest { topic: topic.map(str::to_owned) }).await {
+        Err(error) if error.lacks_facts() => return Ok(BTreeMap::new()),
+        gathered => gathered?,
+    };
+    let mut problems = BTreeMap::new();
+    for (group, problem) in gathered.answers.into_iter().flat_map(|(_, problems)| problems) {
+        let worst = problems.entry(group).or_insert(problem);
+        *worst = problem.max(*worst);
+    }
+    // Partition leaders do not learn that a group was deleted. ListGroups would wait for a broker that is silent.
+    if !problems.is_empty()
+        && gathered.silent.is_empty()
+        && let Ok(groups) = client.list_groups().await
+    {
+        problems.retain(|group, _| groups.binary_search_by(|listed| listed.id.cmp(group)).is_ok());
+    }
+    Ok(problems)
 }

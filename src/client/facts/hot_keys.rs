@@ -69,15 +69,42 @@ pub struct FrequentKey {
     pub is_hot: bool,
 }
 
+/// Samples a range of one partition with at most four fetches, which is cheap enough for a page that refreshes itself.
+pub async fn range_keys(
+    client: &KafkaClient,
+    topic: &str,
+    partition: PartitionIndex,
+    offsets: Range<Offset>,
+) -> Result<HotKeys, ClientError> {
+    let all = stretches(&BTreeMap::from([(partition, offsets)]));
+    let step = all.len().div_ceil(FETCHES_AT_ONCE).max(1);
+    client.for_sampling().count_keys(topic, all.into_iter().step_by(step).collect(), HotKeys::default()).await
+}
+
 impl KafkaClient {
     /// Samples the recent records of a topic: at most 64 fetches and 64,000 records.
     pub async fn hot_keys(&self, topic: &str) -> Result<HotKeys, ClientError> {
-        let client = self.with_retries(RetryPolicy { attempts_max: 2, timeout: ANSWER_TIMEOUT, ..self.retries });
-        let (client, mut found) = (client.with_request_timeout(ANSWER_TIMEOUT), HotKeys::default());
+        let client = self.for_sampling();
+        let mut found = HotKeys::default();
         let recent = client.recent_offsets(topic, &mut found).await?;
         found.offsets = recent.iter().map(|(partition, range)| (*partition, range.end.abs_diff(range.start))).collect();
         found.skew = PartitionSkew::of(found.offsets.iter().map(|(partition, count)| (*partition, *count as f64)));
-        let fetches: Vec<_> = stretches(&recent).into_iter().map(|one| client.fetch_stretch(topic, one)).collect();
+        client.count_keys(topic, stretches(&recent), found).await
+    }
+
+    fn for_sampling(&self) -> KafkaClient {
+        let client = self.with_retries(RetryPolicy { attempts_max: 2, timeout: ANSWER_TIMEOUT, ..self.retries });
+        client.with_request_timeout(ANSWER_TIMEOUT)
+    }
+
+    /// Reads the stretches, and adds their keys to `found`.
+    async fn count_keys(
+        &self,
+        topic: &str,
+        stretches: Vec<SampledStretch>,
+        mut found: HotKeys,
+    ) -> Result<HotKeys, ClientError> {
+        let fetches: Vec<_> = stretches.into_iter().map(|one| self.fetch_stretch(topic, one)).collect();
         let (planned, deadline) = (fetches.len(), self.env().now() + ANSWER_TIMEOUT);
         let mut fetches = stream::iter(fetches).buffered(FETCHES_AT_ONCE);
         let (mut counts, mut read) = (KeyCounts::default(), 0);

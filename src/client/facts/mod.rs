@@ -19,9 +19,9 @@ mod transactions;
 mod verdict;
 
 pub use clients::ConnectedClients;
-pub use delays::{DelayOverview, delay_overview, share_retries};
+pub use delays::{DelayOverview, delay_overview, share_problems, share_retries};
 pub use groups::{GroupOverviews, group_rows, lag_history};
-pub use hot_keys::{FrequentKey, HotKeys};
+pub use hot_keys::{FrequentKey, HotKeys, range_keys};
 pub use jobs::{StartedJob, all_jobs};
 pub use loads::{PartitionLoads, PartitionSkew, TopicLoads, percent};
 pub use mirrors::{ClusterMirrors, MirrorFigures};

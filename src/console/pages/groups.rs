@@ -5,18 +5,25 @@ mod deletion;
 mod group;
 mod reset;
 
+use std::collections::BTreeMap;
+
+use futures_util::future::try_join;
 use maud::{Markup, html};
 
-use self::cells::{state_badge, trend_badge};
+use self::cells::{diagnosis, state_badge};
 use super::PageRoutes;
 use crate::kit::parts::{Tone, banner, card, command, empty, name, silent_nodes};
 use crate::kit::{ConsolePage, ListQuery, Listing, MenuEntry, PageFailure, PageOutcome, Visit};
+use ottla_admin::delays::ShareProblem;
 use ottla_admin::group_pages::{GROUP_TROUBLES, GroupCounts, GroupPageInquiry, GroupSort};
 use ottla_admin::groups::GroupOverview;
 use ottla_base::phrases::{counted, grouped, shell_word, time_span};
-use ottla_client::facts::{GroupOverviews, group_rows};
+use ottla_client::facts::{GroupOverviews, group_rows, share_problems};
 use ottla_tools::groups::{topic_list, type_name};
 use ottla_web::ClusterList;
+
+/// By group ID.
+type ShareProblems = BTreeMap<String, ShareProblem>;
 
 pub(super) fn routes() -> PageRoutes {
     routes![
@@ -31,7 +38,8 @@ pub(super) fn routes() -> PageRoutes {
 
 /// The groups that read a topic, with their lag in it.
 pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
-    let (found, counts) = match find(visit, Some("Consumer groups"), Some(topic)).await {
+    let page = find(visit, Some("Consumer groups"), Some(topic));
+    let ((found, counts), problems) = match try_join(page, problems(visit, Some(topic))).await {
         Ok(found) => found,
         Err(error) => {
             let why = html! { p { (name(&error.message)) } };
@@ -46,12 +54,12 @@ pub(super) async fn of_topic(visit: &Visit, topic: &str) -> Markup {
         p { "Only groups you have permission to describe are shown. To start a consumer:" }
         (command(&line))
     };
-    let table = with_columns(table).or_else(empty("No groups consume this topic", next));
-    html! { (silent_nodes(&found.silent)) (table.render(visit)) }
+    let table = with_columns(table, &problems).or_else(empty("No groups consume this topic", next));
+    html! { (silent_nodes(&found.silent)) div.groups { (table.render(visit)) } }
 }
 
 async fn list(visit: Visit) -> PageOutcome {
-    let (found, counts) = find(&visit, None, None).await?;
+    let ((found, counts), problems) = try_join(find(&visit, None, None), problems(&visit, None)).await?;
     let table = Listing::new("Consumer groups", &found.groups).paged(counts.all, counts.matching);
     let table = table.searched(|group| group.group.clone()).column("Group", |group| {
         html! {
@@ -63,26 +71,30 @@ async fn list(visit: Visit) -> PageOutcome {
         p { "Only groups you have permission to describe are shown. A group appears when its first consumer joins:" }
         (command("ottla consume orders --group billing"))
     };
-    let table = with_columns(table).or_else(empty("No consumer groups", next)).render(&visit);
+    let table = with_columns(table, &problems).or_else(empty("No consumer groups", next)).render(&visit);
     ConsolePage::new(MenuEntry::GROUPS, "Consumer groups")
-        .summary(summary(&visit, &counts))
-        .body(html! { (silent_nodes(&found.silent)) (table) })
+        .summary(summary(&visit, &counts, problems.len()))
+        .body(html! { (silent_nodes(&found.silent)) div.groups { (table) } })
         .live()
         .show()
 }
 
-/// The columns after the group's id.
-fn with_columns(table: Listing<'_, GroupOverview>) -> Listing<'_, GroupOverview> {
+async fn problems(visit: &Visit, topic: Option<&str>) -> Result<ShareProblems, PageFailure> {
+    Ok(Box::pin(share_problems(&visit.client(), topic)).await?)
+}
+
+/// The columns after the group's id. A phone has room for the first two.
+fn with_columns<'a>(table: Listing<'a, GroupOverview>, problems: &'a ShareProblems) -> Listing<'a, GroupOverview> {
     table
         .sorted(|a, b| a.group.cmp(&b.group))
+        .number("Lag", |group| group.lag.offsets, grouped)
+        .column("Diagnosis", |group| diagnosis(&group.lag, problems.get(&group.group)))
+        .number("Time lag", |group| group.lag.time_ms, time_span)
         .column("Type", |group| name(&type_name(group)))
         .sorted(|a, b| (&a.group_type, &a.protocol_type).cmp(&(&b.group_type, &b.protocol_type)))
         .column("State", |group| state_badge(&group.state))
         .sorted(|a, b| a.state.cmp(&b.state))
         .number("Members", |group| Some(group.members as u64), grouped)
-        .number("Lag", |group| group.lag.offsets, grouped)
-        .number("Time lag", |group| group.lag.time_ms, time_span)
-        .column("Trend", |group| trend_badge(&group.lag))
         .number(
             "Rebalances last hour",
             |group| Some(group.recent_rebalances as u64).filter(|count| *count > 0),
@@ -118,7 +130,7 @@ pub(super) async fn find(
 }
 
 /// How many groups there are, and how many need attention. Each of those is a link to them.
-fn summary(visit: &Visit, counts: &GroupCounts) -> Markup {
+fn summary(visit: &Visit, counts: &GroupCounts, failing: usize) -> Markup {
     let troubles: Vec<_> = GROUP_TROUBLES.iter().zip(counts.troubled).filter(|(_, count)| *count > 0).collect();
     html! {
         (counted(counts.all, "group"))
@@ -126,6 +138,10 @@ fn summary(visit: &Visit, counts: &GroupCounts) -> Markup {
         @for (place, (word, count)) in troubles.iter().enumerate() {
             (if place == 0 { ": " } else { ", " })
             a href=(visit.link(&["groups"]).with("q", word)) { (grouped(*count as u64)) " " (word) }
+        }
+        @if failing > 0 {
+            @let shares = visit.link(&["groups"]).with("q", "share");
+            ", " a href=(shares) { (grouped(failing as u64)) " with failed deliveries" }
         }
     }
 }

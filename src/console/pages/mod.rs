@@ -26,6 +26,7 @@ mod groups;
 mod hot_keys;
 mod mirrors;
 mod overview;
+mod overview_groups;
 mod overview_tables;
 mod quotas;
 mod records;

@@ -1,9 +1,9 @@
 //! The first page: one sentence that says whether the cluster is well, a few figures, and the last hour.
 
-use futures_util::future::join3;
+use futures_util::future::join4;
 use maud::{Markup, html};
 
-use super::{PageRoutes, overview_tables, tier_parts};
+use super::{PageRoutes, overview_groups, overview_tables, tier_parts};
 use crate::kit::charts::{Curve, TimeAxis, ValueAxis, chart};
 use crate::kit::parts::{Tone, banner, command, name, none, stat};
 use crate::kit::{ConsolePage, MenuEntry, PageOutcome, Visit};
@@ -24,15 +24,17 @@ pub(super) fn routes() -> PageRoutes {
 
 async fn show(visit: Visit) -> PageOutcome {
     let client = visit.client();
-    let (status, tier, upgrade) =
-        join3(client.cluster_status(true), client.tier_overview(None), upgrade::status(&client)).await;
+    let groups = Box::pin(overview_groups::needing_attention(&visit));
+    let (status, tier, upgrade, groups) =
+        join4(client.cluster_status(true), client.tier_overview(None), upgrade::status(&client), groups).await;
     let upgrade = upgrade.ok();
     let pending = upgrade.as_ref().and_then(|upgrade| upgrade.pending());
     let (status, tier) = (status?, tier.unwrap_or_default());
     let body = html! {
         div.verdict { (verdict(&visit, &status)) }
-        (figures(&visit, &status))
         // Each part keeps its place, so that a refresh changes only what differs.
+        div.stack { (groups) }
+        (figures(&visit, &status))
         div { @if let Some(text) = pending { (banner(Tone::Plain, "Upgrade in progress", html! { p { (text) } })) } }
         div { (tier_parts::of_cluster(&tier)) }
         div { @if status.source == StatusSource::Metadata { (without_facts(&visit)) } }

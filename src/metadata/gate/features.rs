@@ -7,10 +7,10 @@ use super::levels::NodeLevels;
 use ottla_admin::balancing::{BALANCE_ONCE, DRAIN_BROKERS};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_base::version::{
-    LEVEL_0_1, LEVEL_DELAY_PAUSE, LEVEL_EPOCH_JUMPS, LEVEL_QUEUES, LEVEL_TIER_INDEXES, LEVEL_TOPIC_POLICIES,
-    OTTLA_VERSION,
+    LEVEL_0_1, LEVEL_DELAY_PAUSE, LEVEL_EPOCH_JUMPS, LEVEL_QUEUES, LEVEL_SHARE_POLL_LIMIT, LEVEL_TIER_INDEXES,
+    LEVEL_TOPIC_POLICIES, OTTLA_VERSION,
 };
-use ottla_config::queues::DELAY_PAUSED;
+use ottla_config::queues::{DELAY_PAUSED, SHARE_POLL_RECORDS};
 use ottla_config::topic_policies::TOPIC_POLICIES;
 use ottla_image::record::MetadataRecord;
 use ottla_image::settings::ResourceKind;
@@ -82,6 +82,7 @@ const DELAY_PAUSE: GatedFeature =
 const DELAY_TOPICS: GatedFeature = GatedFeature { topic_keys: &["ottla.delay."], ..row("delay topics", LEVEL_QUEUES) };
 const SHARE_BACKOFF: GatedFeature =
     GatedFeature { broker_keys: &["ottla.share.backoff.ms"], ..row("back-off for share groups", LEVEL_QUEUES) };
+const SHARE_POLL_LIMIT: GatedFeature = row("a record limit for share groups", LEVEL_SHARE_POLL_LIMIT);
 pub(crate) const EPOCH_JUMPS: GatedFeature = row("leader epoch jumps", LEVEL_EPOCH_JUMPS);
 
 /// Every gated feature. A setting belongs to the first one that lists it.
@@ -100,6 +101,7 @@ pub const GATED_FEATURES: &[GatedFeature] = &[
     DELAY_PAUSE,
     DELAY_TOPICS,
     SHARE_BACKOFF,
+    SHARE_POLL_LIMIT,
     EPOCH_JUMPS,
 ];
 
@@ -152,6 +154,7 @@ impl GatedFeature {
             // An older controller rejects every change to a topic that has an unknown key, whatever its value.
             ResourceKind::Topic => is_listed(feature.topic_keys, key) && !(key == TIERED && is_off),
             ResourceKind::Broker => is_listed(feature.notes, name) || (is_listed(feature.broker_keys, key) && !is_off),
+            ResourceKind::Group if key == SHARE_POLL_RECORDS => feature.name == SHARE_POLL_LIMIT.name,
             ResourceKind::Group => feature.name == SHARE_BACKOFF.name && key.starts_with("ottla.share.backoff."),
             ResourceKind::ClientMetrics => false,
         })

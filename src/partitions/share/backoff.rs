@@ -32,8 +32,6 @@ pub(super) struct BackoffState {
     pub waiting: i64,
     /// Records behind the start offset that are finished; 0 without back-off.
     pub finished: i64,
-    /// Records that have reached the delivery limit, and that nobody has asked about yet.
-    pub discarded: i64,
 }
 
 impl ShareBackoff {

@@ -4,11 +4,13 @@
 //!  share_partition   the state machine
 //!  requests          what it is asked, and the limits of the group
 //!  backoff           how long a record waits for its next delivery
+//!  traffic           counts fetched bytes and records
 //! ```
 
 mod backoff;
 mod requests;
 mod share_partition;
+mod traffic;
 
 pub use backoff::{BackoffWaits, ShareBackoff};
 pub use ottla_base::delivery::{DeliveryBatch, DeliveryState};
@@ -17,4 +19,5 @@ pub use requests::{
     AcknowledgeType, Acknowledgement, AcquireRequest, Acquired, AcquiredRange, DeadLetters, DeliveryLimits,
     GiveUpReason, LogBatch, NextRead,
 };
-pub use share_partition::{ChangeId, DeliveryChanges, DeliveryFigures, SharePartition};
+pub use share_partition::{ChangeId, DeliveryChanges, DeliveryEvents, DeliveryFigures, SharePartition};
+pub use traffic::count_share_fetch;

@@ -82,6 +82,19 @@ pub struct DeliveryFigures {
     pub expired: i64,
 }
 
+/// What has happened to records since [`DeliveryEvents::take`] was last called.
+#[derive(Clone, Copy, PartialEq, Eq, Default, Debug)]
+pub struct DeliveryEvents {
+    /// Records whose lock expired.
+    pub expired: i64,
+    /// Records that were delivered although they had been delivered before.
+    pub redelivered: i64,
+    /// Records that reached the delivery limit.
+    pub discarded: i64,
+    /// Records that a consumer rejected.
+    pub rejected: i64,
+}
+
 /// A share partition, while one broker leads the partition.
 #[derive(Clone, Debug)]
 pub struct SharePartition {
@@ -101,6 +114,7 @@ pub struct SharePartition {
     written_start: Offset,
     /// Its counts; the gauges are computed when they are asked for.
     counts: DeliveryFigures,
+    events: DeliveryEvents,
     backoff: BackoffState,
 }
 
@@ -134,6 +148,7 @@ impl SharePartition {
             writing: None,
             written_start,
             counts: DeliveryFigures::default(),
+            events: DeliveryEvents::default(),
             backoff: BackoffState::default(),
         };
         loaded.move_start();
@@ -226,6 +241,7 @@ impl SharePartition {
             }
             let last = last.min(first.saturating_add(most - 1));
             self.lock((first, last), asked.member, now_ms.saturating_add(limits.lock_ms));
+            self.events.redelivered += if count > 0 { last - first + 1 } else { 0 };
             acquired.push(AcquiredRange { first, last, count: count.saturating_add(1) });
             if let Some(suspects_left) = &mut acquired.suspects_left {
                 *suspects_left -= last - first + 1;
@@ -326,6 +342,7 @@ impl SharePartition {
         }
         let freed = self.free(limits, Some(now_ms), |lock| lock.until_ms <= now_ms);
         self.counts.expired += freed;
+        self.events.expired += freed;
         let settled = self.records.iter().filter(|(_, _, known)| known.next.is_none());
         let ends = settled.filter_map(|(_, _, known)| Some(known.lock.as_ref()?.until_ms));
         self.locked_until_ms = ends.min().unwrap_or(u64::MAX);
@@ -354,7 +371,7 @@ impl SharePartition {
             count += last - first + 1;
             let discarded = if is_free { 0 } else { last - first + 1 };
             self.counts.given_up += discarded;
-            self.backoff.discarded += discarded;
+            self.events.discarded += discarded;
             self.available_from = self.available_from.min(first);
         }
         self.move_start();
@@ -413,8 +430,11 @@ impl SharePartition {
                 })
             });
             self.counts.given_up += if given_up.is_some() { last - first + 1 } else { 0 };
-            self.backoff.discarded +=
-                if given_up == Some(GiveUpReason::DeliveredTooOften) { last - first + 1 } else { 0 };
+            match given_up {
+                Some(GiveUpReason::DeliveredTooOften) => self.events.discarded += last - first + 1,
+                Some(GiveUpReason::Rejected) => self.events.rejected += last - first + 1,
+                None => {}
+            }
             self.available_from = self.available_from.min(first);
         }
         if has_succeeded {
@@ -479,6 +499,13 @@ impl SharePartition {
     fn ranges(&self, wanted: impl Fn(&Tracked) -> bool) -> Vec<(Offset, Offset)> {
         let wanted = self.records.iter().filter(|(_, _, known)| wanted(known));
         wanted.map(|(first, last, _)| (first, last)).collect()
+    }
+}
+
+impl DeliveryEvents {
+    /// The events of a share partition since the last call.
+    pub fn take(partition: &mut SharePartition) -> DeliveryEvents {
+        std::mem::take(&mut partition.events)
     }
 }
 
@@ -595,11 +622,6 @@ impl ShareBackoff {
         partition.backoff.waiting
     }
 
-    /// The records that have reached the delivery limit since the last call.
-    pub fn take_discarded(partition: &mut SharePartition) -> i64 {
-        std::mem::take(&mut partition.backoff.discarded)
-    }
-
     /// Has records that are available wait from `now_ms` on.
     fn delay(self, records: Tracked, now_ms: Option<u64>) -> Tracked {
         let waits_from_ms = now_ms.filter(|_| self.is_on() && records.is_free());
@@ -623,8 +645,8 @@ impl SharePartition {
 
     /// Merges the finished records, and counts them and the waiting ones. It does nothing without back-off.
     fn count_waiting(&mut self) {
-        let BackoffState { rule, waiting, discarded, .. } = self.backoff;
-        self.backoff = BackoffState { rule, discarded, ..BackoffState::default() };
+        let BackoffState { rule, waiting, .. } = self.backoff;
+        self.backoff = BackoffState { rule, ..BackoffState::default() };
         if !rule.is_on() && waiting == 0 {
             return;
         }

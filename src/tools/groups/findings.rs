@@ -1,7 +1,7 @@
 //! How a group is doing, in sentences. Pure.
 
-use serde::Serialize;
-
+use super::deliveries;
+use super::finding::{GroupFinding, GroupHealth, behind, finding};
 use super::report::GroupReport;
 use ottla_admin::group_pages::is_rebalancing;
 use ottla_admin::groups::{GroupLag, GroupOverview, LagTrend, RECENT_REBALANCES_MS, Rebalance};
@@ -10,32 +10,8 @@ use ottla_base::phrases::{counted, time_span};
 
 /// Retention that is further away than this is no finding.
 const NEAR_DELETION_MS: i64 = 86_400_000;
-/// How long discarded records are a finding.
-const DISCARDED_MS: i64 = 86_400_000;
 /// Topics that a row of a list names.
 const TOPICS_LISTED: usize = 3;
-
-/// How a finding is to be taken.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug, Serialize)]
-#[serde(rename_all = "snake_case")]
-pub enum GroupHealth {
-    Well,
-    /// Neither good nor bad, as far as is known.
-    Neutral,
-    Troubled,
-    /// Records are deleted unread, or soon will be.
-    Losing,
-}
-
-/// One thing to know of a group.
-#[derive(Debug, Serialize)]
-pub struct GroupFinding {
-    pub health: GroupHealth,
-    /// Without its full stop.
-    pub sentence: String,
-    /// Whole sentences, or nothing.
-    pub advice: String,
-}
 
 impl GroupReport {
     /// At least one finding, the gravest first. A group with a fault is not also said to be well.
@@ -46,32 +22,21 @@ impl GroupReport {
                           you delete the group, the topic's records are delivered again.";
             return vec![finding(GroupHealth::Neutral, &sentence, advice)];
         }
-        let faults = [retention(&self.overview.lag), self.discarded(now_ms), self.fault(now_ms), self.waiting()];
-        let mut findings = Vec::from_iter(faults.into_iter().flatten());
+        let retries = self.retries.as_ref();
+        let mut findings = Vec::from_iter(retention(&self.overview.lag));
+        findings.extend(retries.into_iter().flat_map(|it| deliveries::problems(&self.overview.group, it, now_ms)));
+        findings.extend(self.fault(now_ms));
+        findings.extend(retries.and_then(deliveries::waiting));
         let progress = self.progress();
         if findings.is_empty() || progress.health >= GroupHealth::Troubled {
             findings.push(progress);
         }
+        findings.extend(retries.and_then(|retries| deliveries::redeliveries(retries, now_ms)));
+        let has_counts = self.overview.group_type == "share" && self.counted_since_ms.is_some();
+        if has_counts && !retries.is_some_and(|retries| retries.is_complete) {
+            findings.push(deliveries::incomplete());
+        }
         findings
-    }
-
-    /// Records that a share group has given up in the last day.
-    fn discarded(&self, now_ms: WallMillis) -> Option<GroupFinding> {
-        let retries = self.retries?;
-        let age_ms = Some(now_ms.saturating_sub(retries.last_discarded_ms?).max(0)).filter(|it| *it < DISCARDED_MS)?;
-        let (records, age) = (counted(retries.discarded, "record"), time_span(age_ms - age_ms % 1000));
-        let advice = format!(
-            "The last was discarded {age} ago. Such records are not delivered again, but are copied to the group's \
-             dead-letter topic if it has one. To retry for longer, set ottla.share.backoff.ms."
-        );
-        let sentence = format!("The group has discarded {records} that reached share.delivery.count.limit");
-        Some(finding(GroupHealth::Losing, &sentence, &advice))
-    }
-
-    fn waiting(&self) -> Option<GroupFinding> {
-        let count = self.retries.map(|retries| retries.waiting).filter(|count| *count > 0)?;
-        let sentence = format!("The group has {} waiting for a retry", counted(count, "record"));
-        Some(finding(GroupHealth::Neutral, &sentence, "They are delivered again when their back-off ends."))
     }
 
     /// The newest of the recent rebalances that a fault of a consumer has caused.
@@ -118,7 +83,7 @@ impl GroupReport {
                 let advice = "Start the group's consumers, or delete the group if it is no longer needed.";
                 finding(Troubled, &format!("The group has no members and is {}", behind(lag)), advice)
             }
-            Some(_) => match (pace(lag), self.unknown_lags()) {
+            Some(_) => match (self.pace(), self.unknown_lags()) {
                 (_, 0) if lag.offsets.is_none() => {
                     finding(Neutral, "Lag is unknown for subscribed partitions without a committed offset", "")
                 }
@@ -126,9 +91,12 @@ impl GroupReport {
                 (known, _) if known.health >= Troubled => known,
                 (_, unknown) => {
                     let others = if is_level { "has no lag".into() } else { format!("is {}", behind(lag)) };
+                    let first = self.partitions.iter().find(|it| it.committed.is_none() && it.end != Some(0));
+                    let first = first.map(|it| format!(" Check {}. {}", it.name(), self.assignee(it)));
                     let advice = format!(
                         "The group {others} in the partitions that have committed offsets. If a partition has no \
-                         committed offset, its consumer may be failing on the first record."
+                         committed offset, its consumer may be failing on the first record.{}",
+                        first.unwrap_or_default()
                     );
                     let sentence =
                         format!("Lag is unknown for {} without a committed offset", counted(unknown, "partition"));
@@ -136,6 +104,22 @@ impl GroupReport {
                 }
             },
         }
+    }
+
+    /// Of a group with members.
+    fn pace(&self) -> GroupFinding {
+        use GroupHealth::{Neutral, Well};
+        let lag = &self.overview.lag;
+        let (health, rest) = match (lag.trend, lag.catch_up_ms) {
+            _ if lag.offsets == Some(0) => return finding(Well, "The group is caught up", ""),
+            (LagTrend::Shrinking, Some(ms)) => (Well, format!(" and will catch up in about {}", time_span(ms))),
+            (LagTrend::Shrinking, None) => (Well, " and is catching up".into()),
+            (LagTrend::Steady, _) => (Well, " and is keeping up with the producers".into()),
+            (LagTrend::Growing, _) => return self.falling_behind(),
+            (LagTrend::Stalled, _) => return self.stalled(),
+            (LagTrend::CaughtUp | LagTrend::Unknown, _) => (Neutral, String::new()),
+        };
+        finding(health, &format!("The group is {}{rest}", behind(lag)), "")
     }
 }
 
@@ -167,27 +151,6 @@ pub fn rebalance_details(rebalance: &Rebalance) -> Vec<String> {
     rebalance.also.iter().cloned().chain(details.into_iter().flatten()).collect()
 }
 
-/// Of a group with members.
-fn pace(lag: &GroupLag) -> GroupFinding {
-    use GroupHealth::{Neutral, Troubled, Well};
-    let (health, rest, advice) = match (lag.trend, lag.catch_up_ms) {
-        _ if lag.offsets == Some(0) => return finding(Well, "The group is caught up", ""),
-        (LagTrend::Shrinking, Some(ms)) => (Well, format!(" and will catch up in about {}", time_span(ms)), ""),
-        (LagTrend::Shrinking, None) => (Well, " and is catching up".into(), ""),
-        (LagTrend::Steady, _) => (Well, " and is keeping up with the producers".into(), ""),
-        (LagTrend::Growing, _) => {
-            (Troubled, " and is falling further behind".into(), "Add consumers or partitions, or speed up processing.")
-        }
-        (LagTrend::Stalled, _) => {
-            let advice = "The group's committed offsets are not advancing. Consumers may be stuck on a record or \
-                          waiting for an open transaction.";
-            (Troubled, " and has stalled".into(), advice)
-        }
-        (LagTrend::CaughtUp | LagTrend::Unknown, _) => (Neutral, String::new(), ""),
-    };
-    finding(health, &format!("The group is {}{rest}", behind(lag)), advice)
-}
-
 fn retention(lag: &GroupLag) -> Option<GroupFinding> {
     if lag.lost > 0 {
         let sentence = format!(
@@ -206,15 +169,6 @@ fn retention(lag: &GroupLag) -> Option<GroupFinding> {
     let setting = if lag.deletion_by_size { "retention.bytes" } else { "retention.ms" };
     let advice = format!("Increase the topic's {setting} until the group has caught up.");
     Some(finding(GroupHealth::Losing, &format!("Retention may delete unread records {when}"), &advice))
-}
-
-fn behind(lag: &GroupLag) -> String {
-    let time = lag.time_ms.map(|ms| format!(" ({})", time_span(ms))).unwrap_or_default();
-    format!("{}{time} behind", counted(lag.offsets.unwrap_or(0), "offset"))
-}
-
-fn finding(health: GroupHealth, sentence: &str, advice: &str) -> GroupFinding {
-    GroupFinding { health, sentence: sentence.to_owned(), advice: advice.to_owned() }
 }
 
 #[cfg(test)]

@@ -4,18 +4,22 @@
 //! Invariant: all of it works with Kafka's Admin API alone. Ottla's facts add times, trends and rebalances.
 
 mod choice;
+mod deliveries;
 mod failure;
+mod finding;
 mod findings;
 mod idle;
 pub mod kafka_text;
+mod lag_causes;
 pub mod plan_file;
 mod report;
 mod reset;
 
 pub use choice::{TopicChoice, partition_list};
 pub use failure::GroupChangeError;
-pub use findings::{GroupFinding, GroupHealth, rebalance_details, topic_list};
+pub use finding::{GroupFinding, GroupHealth, RecordPosition, finding};
+pub use findings::{rebalance_details, topic_list};
 pub use idle::{IdleGroup, delete_group, delete_offsets};
 pub use ottla_admin::group_pages::{is_rebalancing, type_name};
-pub use report::{GroupReport, ReportedMember, ReportedPartition, log_ends, overviews_by_admin_api};
+pub use report::{BacklogKeys, GroupReport, ReportedMember, ReportedPartition, log_ends, overviews_by_admin_api};
 pub use reset::{OffsetMove, PlannedReset, ResetPlan, ResetTarget, apply_reset, plan_reset};

@@ -13,7 +13,7 @@ use ottla_admin::groups::{GroupFacts, GroupLag, GroupOverview, GroupPartitionLag
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::counted;
-use ottla_client::facts::share_retries;
+use ottla_client::facts::{FrequentKey, share_retries};
 use ottla_client::{ClientError, GroupMembership, KafkaClient, KeptOffset, MemberDescription, PartitionName, Visible};
 
 /// Groups that are asked about at the same time.
@@ -43,6 +43,20 @@ pub struct GroupReport {
     pub counted_since_ms: Option<WallMillis>,
     /// Only of a share group, and only if the brokers report them.
     pub retries: Option<ShareRetries>,
+    /// Set it from [`GroupReport::sample_keys`] to have the findings name a hot key.
+    #[serde(skip)]
+    pub backlog_keys: BacklogKeys,
+}
+
+/// What a sample of the unread records of the partition that lags most has shown.
+#[derive(Default, Debug)]
+pub enum BacklogKeys {
+    /// No sample was needed, or no key stands out.
+    #[default]
+    NoHotKey,
+    Hot(FrequentKey),
+    Denied,
+    Failed(String),
 }
 
 /// A member, and what it reads.
@@ -141,7 +155,15 @@ impl GroupReport {
             rebalances: facts.rebalances,
             counted_since_ms: Some(facts.counted_since_ms),
             retries: None,
+            backlog_keys: BacklogKeys::default(),
         }
+    }
+}
+
+impl ReportedPartition {
+    /// `orders-3`.
+    pub(super) fn name(&self) -> String {
+        format!("{}-{}", self.topic, self.partition)
     }
 }
 

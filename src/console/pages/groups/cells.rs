@@ -4,6 +4,7 @@ use maud::{Markup, html};
 
 use crate::kit::parts::{Tone, badge, none};
 use crate::kit::{ConsolePage, Link, MenuEntry, PageFailure, Visit};
+use ottla_admin::delays::ShareProblem;
 use ottla_admin::groups::{GroupLag, LagTrend};
 use ottla_base::error::ErrorCode;
 use ottla_tools::groups::{GroupChangeError, GroupReport, is_rebalancing};
@@ -44,6 +45,16 @@ pub(super) fn trend_badge(lag: &GroupLag) -> Markup {
         LagTrend::Unknown => none(),
         LagTrend::Growing | LagTrend::Stalled => badge(Tone::Warn, lag.trend.name()),
         trend => html! { span.muted.nowrap { (trend.name()) } },
+    }
+}
+
+/// A share group's problem replaces a favourable trend.
+pub(super) fn diagnosis(lag: &GroupLag, problem: Option<&ShareProblem>) -> Markup {
+    let Some(problem) = problem else { return trend_badge(lag) };
+    let tone = if *problem == ShareProblem::LocksExpiring { Tone::Warn } else { Tone::Bad };
+    html! {
+        (badge(tone, problem.name()))
+        @if lag.lost > 0 || matches!(lag.trend, LagTrend::Growing | LagTrend::Stalled) { " " (trend_badge(lag)) }
     }
 }
 

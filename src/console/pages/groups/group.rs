@@ -4,7 +4,7 @@ use maud::{Markup, html};
 
 use super::cells::{action_link, named_report, state_badge, trend_badge};
 use crate::kit::charts::{Curve, TimeAxis, ValueAxis, chart};
-use crate::kit::parts::{Tone, badge, banner, empty, moment, name, none, stat};
+use crate::kit::parts::{Tone, badge, banner, command, empty, moment, name, none, stat};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
 use crate::pages::transactions;
 use ottla_admin::groups::{GroupOverview, LAG_HISTORY_STEP_MS, Rebalance};
@@ -12,10 +12,13 @@ use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{counted, grouped, time_span};
 use ottla_client::facts::lag_history;
 use ottla_security::acl::{Operation, ResourceType};
-use ottla_tools::groups::{GroupFinding, GroupHealth, GroupReport, rebalance_details, type_name};
+use ottla_tools::groups::{
+    BacklogKeys, GroupFinding, GroupHealth, GroupReport, RecordPosition, rebalance_details, type_name,
+};
 
 pub(super) async fn show(visit: Visit) -> PageOutcome {
-    let report = named_report(&visit).await?;
+    let mut report = named_report(&visit).await?;
+    report.backlog_keys = backlog_keys(&visit, &report).await;
     let (group, topics) = (&report.overview, report.topics());
     let held = if topics.is_empty() {
         html! {}
@@ -36,9 +39,9 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     };
     let body = html! {
         (held)
-        @for finding in report.findings(visit.now_ms()) { (finding_banner(&finding)) }
+        @for finding in report.findings(visit.now_ms()) { (finding_banner(&visit, &finding)) }
         @if reads_topics {
-            (figures(&report))
+            (figures(&report, visit.now_ms()))
             @if let Some(history) = history { (lag_graph(history, group.lag.offsets, visit.now_ms())) }
             (partitions(&visit, &report))
         }
@@ -48,22 +51,44 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     ConsolePage::new(MenuEntry::GROUPS, &group.group).summary(summary).actions(actions).body(body).live().show()
 }
 
-fn finding_banner(finding: &GroupFinding) -> Markup {
+async fn backlog_keys(visit: &Visit, report: &GroupReport) -> BacklogKeys {
+    let Some(partition) = report.partition_to_sample() else { return BacklogKeys::NoHotKey };
+    if !visit.caller.may_see(Operation::Read, ResourceType::Topic, &partition.topic) {
+        return BacklogKeys::Denied;
+    }
+    match visit.reader() {
+        Ok((client, _permit)) => report.sample_keys(&client).await,
+        Err(failure) => BacklogKeys::Failed(failure.message),
+    }
+}
+
+fn finding_banner(visit: &Visit, finding: &GroupFinding) -> Markup {
     let tone = match finding.health {
         GroupHealth::Well => Tone::Good,
         GroupHealth::Neutral => Tone::Plain,
         GroupHealth::Troubled => Tone::Warn,
         GroupHealth::Losing => Tone::Bad,
     };
-    banner(tone, &finding.sentence, html! { @if !finding.advice.is_empty() { p { (name(&finding.advice)) } } })
+    let may_read = |record: &&RecordPosition| visit.caller.may_see(Operation::Read, ResourceType::Topic, &record.topic);
+    let details = html! {
+        @if !finding.advice.is_empty() { p { (name(&finding.advice)) } }
+        @if let Some(RecordPosition { topic, partition, offset }) = finding.record.as_ref().filter(may_read) {
+            // The list, unlike a record's own page, also works if the offset is that of a transaction marker.
+            @let link = visit.link(&["topics", topic, "records"]).with("partition", partition).with("from", offset);
+            p { a href=(link) { "View the records from offset " (offset) } }
+        }
+        @for line in &finding.commands { (command(line)) }
+    };
+    banner(tone, &finding.sentence, details)
 }
 
-fn figures(report: &GroupReport) -> Markup {
+fn figures(report: &GroupReport, now_ms: WallMillis) -> Markup {
     let GroupOverview { lag, members, recent_rebalances, .. } = &report.overview;
     let bound = if report.unknown_lags() > 0 { "≥ " } else { "" };
     let offsets = lag.offsets.map(|offsets| bound.to_owned() + &grouped(offsets));
     let shown = |value: Option<String>| value.map_or_else(none, |value| html! { (value) });
-    let trend = lag.trend.name();
+    let problem = report.retries.as_ref().and_then(|retries| retries.problem(now_ms));
+    let trend = problem.map_or(lag.trend.name(), |problem| problem.name());
     let setting = if lag.deletion_by_size { "by retention.bytes" } else { "by retention.ms" };
     html! {
         div.stats {
@@ -71,9 +96,13 @@ fn figures(report: &GroupReport) -> Markup {
             (stat("Time lag", shown(lag.time_ms.map(time_span)), "age of the oldest unread record"))
             @let limit = if lag.deletion_ms.is_some() { setting } else { "no expiry detected" };
             (stat("Unread records expire in", shown(lag.deletion_ms.map(time_span)), limit))
-            @if let Some(retries) = report.retries {
+            @if let Some(retries) = &report.retries {
                 (stat("Waiting", grouped(retries.waiting), "records in back-off"))
                 (stat("Discarded", grouped(retries.discarded), "records, since the brokers started"))
+                @let count = |count: i64| shown((retries.is_complete || count > 0).then(|| grouped(count)));
+                (stat("Expired locks", count(retries.expired_locks), "since the brokers started"))
+                (stat("Redeliveries", count(retries.redeliveries), "since the brokers started"))
+                (stat("Failed dead letters", count(retries.failed_dead_letters), "since the brokers started"))
             }
             (stat("Members", grouped(*members as u64), counted(*recent_rebalances, "rebalance") + " in the last hour"))
         }

@@ -42,7 +42,7 @@ fn the_wait_doubles_up_to_its_limit() {
         answer(&mut partition, &offsets, |_| true, now_ms);
     }
     assert_eq!(deliveries, [0, 1000, 3000, 7000, 12_000]);
-    assert_eq!((ShareBackoff::take_discarded(&mut partition), ShareBackoff::waiting(&partition)), (1, 0));
+    assert_eq!((DeliveryEvents::take(&mut partition).discarded, ShareBackoff::waiting(&partition)), (1, 0));
 }
 
 #[test]

@@ -1,0 +1,78 @@
+//! The part of the overview that lists stalled groups, and share groups whose deliveries fail.
+
+use std::time::Duration;
+
+use futures_util::future::join;
+use maud::{Markup, html};
+
+use crate::kit::parts::{Tone, banner, name};
+use crate::kit::{PageFailure, Visit};
+use ottla_admin::group_pages::{GroupPageInquiry, GroupSort};
+use ottla_admin::groups::{GroupOverview, LagTrend};
+use ottla_base::phrases::{counted, time_span};
+use ottla_client::facts::{group_rows, share_problems};
+use ottla_web::ClusterList;
+
+/// Of stalled groups, and of share groups.
+const GROUPS_LISTED: usize = 5;
+/// The filter also matches names, so more rows are requested than are listed.
+const ROWS_REQUESTED: usize = 50;
+/// A little more than the time for which the rest of the page waits for a node.
+const TIMEOUT: Duration = Duration::from_millis(3500);
+
+/// Nothing if no group that the caller may describe needs attention.
+pub(super) async fn needing_attention(visit: &Visit) -> Markup {
+    let why = match visit.state.env.timeout(TIMEOUT, Box::pin(listed(visit))).await {
+        Some(Ok(markup)) => return markup,
+        Some(Err(failure)) => failure.message,
+        None => "the brokers did not respond in time".to_owned(),
+    };
+    html! { p.muted { "Could not check for stalled groups: " (name(&why)) } }
+}
+
+async fn listed(visit: &Visit) -> Result<Markup, PageFailure> {
+    // A stalled group with members is more urgent than one that may have been abandoned.
+    let request = GroupPageInquiry {
+        filter: LagTrend::Stalled.name().into(),
+        sort: GroupSort::Members,
+        is_descending: true,
+        ..GroupPageInquiry::default()
+    };
+    let _memory = visit.caller.reserve_list(ClusterList::GroupPage).await?;
+    let client = visit.client();
+    let (rows, problems) = join(group_rows(&client, request, 0..ROWS_REQUESTED), share_problems(&client, None)).await;
+    let (found, counts) = rows?;
+    let problems = problems?;
+    let [_, stalled_count, ..] = counts.troubled;
+    let stalled = found.groups.iter().filter(|group| group.lag.trend == LagTrend::Stalled).take(GROUPS_LISTED);
+    // Every finished `ottla consume --group` leaves a group without members behind.
+    let tone = if stalled.clone().any(|group| group.members > 0) { Tone::Warn } else { Tone::Plain };
+    let link = |group: &str| html! { a href=(visit.group_link(group)) { (name(group)) } };
+    let all = |filter: &str| visit.link(&["groups"]).with("q", filter);
+    Ok(html! {
+        @if stalled_count > 0 {
+            (banner(tone, &counted(stalled_count, "stalled group"), html! {
+                ul { @for group in stalled { li { (link(&group.group)) ": " (backlog(group)) } } }
+                @if stalled_count > GROUPS_LISTED { p { a href=(all("stalled")) { "View all stalled groups" } } }
+            }))
+        }
+        @if !problems.is_empty() {
+            (banner(Tone::Warn, &(counted(problems.len(), "share group") + " with failed deliveries"), html! {
+                ul { @for (group, problem) in problems.iter().take(GROUPS_LISTED) {
+                    li { (link(group)) ": " (problem.name()) }
+                } }
+                @if problems.len() > GROUPS_LISTED { p { a href=(all("share")) { "View all share groups" } } }
+            }))
+        }
+    })
+}
+
+/// The lag and the members of a group, without what is unknown.
+fn backlog(group: &GroupOverview) -> String {
+    let parts = [
+        group.lag.offsets.map(|offsets| counted(offsets, "offset") + " behind"),
+        group.lag.time_ms.map(|ms| format!("oldest unread record {} old", time_span(ms))),
+        Some(if group.members == 0 { "no members".to_owned() } else { counted(group.members, "member") }),
+    ];
+    Vec::from_iter(parts.into_iter().flatten()).join(", ")
+}
