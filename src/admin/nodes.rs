@@ -28,6 +28,25 @@ impl Inquiry for NodeStatusInquiry {
     type Answer = Option<NodeReport>;
 }
 
+/// Requests the time of a broker's last successful backup. Requires Describe on the cluster.
+#[derive(Clone, Default, Debug, Serialize, Deserialize)]
+pub struct LastBackupRequest {}
+
+impl Inquiry for LastBackupRequest {
+    const NAME: &'static str = "last-backup";
+    type Answer = LastBackup;
+}
+
+/// The last successful backup of a node. Both fields are `None` if the node has recorded none.
+#[derive(Clone, Copy, Default, Debug, Serialize, Deserialize)]
+#[serde(default)]
+pub struct LastBackup {
+    /// When the backup began, in milliseconds since 1970.
+    pub begun_ms: Option<WallMillis>,
+    /// The time since then, on the node's clock.
+    pub age_ms: Option<i64>,
+}
+
 /// The answer of one node.
 #[derive(Clone, Default, Debug, Serialize, Deserialize)]
 #[serde(default)]
@@ -54,7 +73,7 @@ pub struct NodeFacts {
     pub conditions: Vec<NodeCondition>,
     /// By what the node saw last; `/health/may-stop` asks the voters anew.
     pub seems_safe_to_restart: bool,
-    /// Why it is not safe, or else what a restart costs whenever it is made.
+    /// Why it is not safe, or else what a restart costs whenever it is made. Not safe without a reason is unknown.
     pub restart_notes: Vec<String>,
     pub connections: u64,
     /// Resident; `None` where the system does not tell.

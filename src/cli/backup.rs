@@ -6,13 +6,14 @@ use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use clap::Args;
+use serde::Serialize;
 
 use super::progress::with_progress;
 use super::{print_line, refuse};
 use ottla_base::env::Env;
 use ottla_config::Loaded;
 use ottla_metadata::state_table::RecoveryPath;
-use ottla_server::{AdminCommand, AdminResponse, SOCKET};
+use ottla_server::{AdminCommand, AdminResponse, RetractBackup, SOCKET};
 use ottla_storage::backups::{self, Manifest};
 
 /// What is said of a backup that the broker has made and this command cannot find.
@@ -42,6 +43,8 @@ const RING_NOT_RESTORED: &str = "The restored data is encrypted. Before you star
 /// verify DEST`, and restore it with `ottla restore`.
 ///
 /// To cancel the backup, interrupt this command. The broker deletes the files of a cancelled or failed backup.
+///
+/// `ottla status` and the metrics show when each broker was last backed up successfully.
 ///
 /// Exit codes: 0 success, 1 the backup failed, 2 the broker could not be reached.
 #[derive(Args)]
@@ -81,6 +84,9 @@ impl Backup {
             Ok(AdminResponse::Failed(why)) => refuse(&why, 1),
             // The broker refuses a folder with a backup in it, so one that was here before is not the new one.
             Ok(AdminResponse::Done { .. }) if was_backup || !ottla_offline::is_backup(&destination) => {
+                // The error below matters more than one here, and a broker of an earlier version rejects the request.
+                let request = RetractBackup { missing_backup: destination.clone() };
+                let _ = connect(directories).and_then(|(stream, socket)| ask(stream, &socket, &request));
                 refuse(&format!("{}: {ELSEWHERE}", destination.display()), 1)
             }
             Ok(AdminResponse::Done { files, bytes }) => {
@@ -105,7 +111,7 @@ fn connect(directories: &[String]) -> Result<(impl Read + Write + Send, PathBuf)
     connected.ok_or_else(|| format!("cannot connect to a broker at {}", failures.join(", ")))
 }
 
-fn ask(mut stream: impl Read + Write, socket: &Path, order: &AdminCommand) -> Result<AdminResponse, String> {
+fn ask(mut stream: impl Read + Write, socket: &Path, order: &impl Serialize) -> Result<AdminResponse, String> {
     let failed = |e: &dyn std::fmt::Display| format!("{}: {e}", socket.display());
     let mut line = serde_json::to_string(order).map_err(|e| failed(&e))?;
     line.push('\n');

@@ -1,5 +1,7 @@
 //! `ottla status`: the sentence and the tables of the console's overview.
 
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
 use std::process::ExitCode;
 
 use clap::Args;
@@ -9,14 +11,16 @@ use super::client::{ClientArgs, run_command};
 use super::output::{print_json, print_table};
 use super::print_line;
 use super::tier_view::print_tier;
-use ottla_admin::nodes::QuorumFacts;
+use ottla_admin::nodes::{LastBackup, LastBackupRequest, QuorumFacts};
 use ottla_admin::upgrade::UpgradeStatus;
 use ottla_base::phrases::{byte_size, counted, grouped, printable, time_span};
 use ottla_client::facts::{ClusterGrade, ClusterStatus, NodeOverview, StatusSource, TierOverview, disk_state};
 use ottla_tools::balancing::BalancingRequests;
 use ottla_tools::upgrade;
 
-/// Show the cluster's health, nodes, disks and controller quorum.
+const MINUTE_MS: i64 = 60_000;
+
+/// Show the cluster's health, nodes, disks, last backup and controller quorum.
 ///
 /// With tiered storage or encryption, the command also shows local and tiered data sizes, upload lag, and which topics
 /// are encrypted.
@@ -63,6 +67,15 @@ struct StatusWithBalancing<'a> {
     tier: Option<TierOverview>,
     /// `None` without Describe on the cluster, or if no broker runs version 0.2 or later.
     upgrade: Option<UpgradeStatus>,
+    /// Only the brokers that have reported their last backup.
+    backups: Vec<NodeBackup>,
+}
+
+#[derive(Serialize)]
+struct NodeBackup {
+    node: i32,
+    #[serde(flatten)]
+    last: LastBackup,
 }
 
 impl StatusArgs {
@@ -71,11 +84,14 @@ impl StatusArgs {
         let code = run_command(async |env| {
             let client = self.client.connect(&env).await?;
             let topic = self.topic.as_deref();
-            let (status, tier, upgrade) = tokio::join!(
+            let (status, tier, upgrade, backups) = tokio::join!(
                 client.cluster_status(self.history),
                 client.tier_overview(topic),
-                upgrade::status(&client)
+                upgrade::status(&client),
+                client.ask_all(&LastBackupRequest {})
             );
+            let backups = backups.into_iter().flat_map(|gathered| gathered.answers);
+            let backups: Vec<_> = backups.map(|(node, last)| NodeBackup { node, last }).collect();
             let upgrade = upgrade.ok();
             let status = status?;
             let tier = match topic {
@@ -90,9 +106,9 @@ impl StatusArgs {
                 _ => None,
             };
             if self.json {
-                print_json(&StatusWithBalancing { status: &status, balancing: orders, tier, upgrade })
+                print_json(&StatusWithBalancing { status: &status, balancing: orders, tier, upgrade, backups })
             } else {
-                print_status(&status, orders, upgrade.as_ref());
+                print_status(&status, orders, upgrade.as_ref(), &backups);
                 tier.iter().for_each(|tier| print_tier(tier, topic));
             }
             grade = status.grade;
@@ -106,7 +122,12 @@ impl StatusArgs {
     }
 }
 
-fn print_status(status: &ClusterStatus, orders: Option<BalancingRequests>, upgrade: Option<&UpgradeStatus>) {
+fn print_status(
+    status: &ClusterStatus,
+    orders: Option<BalancingRequests>,
+    upgrade: Option<&UpgradeStatus>,
+    backups: &[NodeBackup],
+) {
     if status.problems.is_empty() {
         print_line(format_args!("{}.", status.sentence));
     }
@@ -126,7 +147,11 @@ fn print_status(status: &ClusterStatus, orders: Option<BalancingRequests>, upgra
         .now
         .map(|now| format!("; {}/s in, {}/s out", byte_size(now.bytes_in as u64), byte_size(now.bytes_out as u64)));
     let (id, traffic) = (printable(&status.cluster_id), traffic.unwrap_or_default());
-    print_line(format_args!("\nCluster {id}: {topics}, {partitions}{traffic}\n"));
+    print_line(format_args!("\nCluster {id}: {topics}, {partitions}{traffic}"));
+    if status.source == StatusSource::Facts {
+        print_line(format_args!("Last backup: {}", describe_backups(status.nodes.iter().map(|it| it.id), backups)));
+    }
+    print_line("");
     print_nodes(status, upgrade);
     print_disks(&status.nodes);
     status.quorum.iter().for_each(print_quorum);
@@ -139,6 +164,28 @@ fn print_status(status: &ClusterStatus, orders: Option<BalancingRequests>, upgra
             "\nOnly basic metadata is shown. The full status requires the Describe permission on the cluster.",
         ),
     }
+}
+
+/// The age of each node's last backup. Nodes with the same text are listed together, the oldest backup first.
+fn describe_backups(nodes: impl Iterator<Item = i32>, backups: &[NodeBackup]) -> String {
+    let ages: BTreeMap<_, _> = backups.iter().map(|backup| (backup.node, backup.last.age_ms)).collect();
+    let mut nodes: Vec<_> = nodes.collect();
+    nodes.sort_by_key(|node| Reverse(ages.get(node).map(|age_ms| age_ms.map(|age_ms| age_ms / MINUTE_MS))));
+    let text = |node: &i32| match ages.get(node) {
+        Some(Some(..MINUTE_MS)) => "less than a minute ago".to_owned(),
+        Some(Some(age_ms)) => format!("{} ago", time_span(age_ms - age_ms % MINUTE_MS)),
+        Some(None) => "none recorded".to_owned(),
+        None => "unknown".to_owned(),
+    };
+    let parts = nodes.chunk_by(|one, next| text(one) == text(next)).map(|alike| {
+        let ids: Vec<_> = alike.iter().map(ToString::to_string).collect();
+        match ids.len() {
+            count if count == nodes.len() => text(&alike[0]),
+            1 => format!("{} (node {})", text(&alike[0]), ids[0]),
+            _ => format!("{} (nodes {})", text(&alike[0]), ids.join(", ")),
+        }
+    });
+    parts.collect::<Vec<_>>().join("; ")
 }
 
 fn print_nodes(status: &ClusterStatus, upgrade: Option<&UpgradeStatus>) {
@@ -208,4 +255,20 @@ fn print_quorum(quorum: &QuorumFacts) {
 
 fn or_dash(cell: Option<String>) -> String {
     cell.unwrap_or_else(|| "-".into())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_node_without_a_response_is_not_one_without_a_backup() {
+        let backup = |node, age_ms| NodeBackup { node, last: LastBackup { begun_ms: None, age_ms } };
+        let backups = [backup(1, Some(61_000)), backup(2, None), backup(3, Some(119_000)), backup(5, Some(93_600_000))];
+        assert_eq!(
+            describe_backups(1..=5, &backups),
+            "1 d 2 h ago (node 5); 1 min ago (nodes 1, 3); none recorded (node 2); unknown (node 4)"
+        );
+        assert_eq!(describe_backups(1..=2, &[]), "unknown");
+    }
 }

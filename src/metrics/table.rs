@@ -104,6 +104,7 @@ metrics! {
         "Unfenced brokers. Reported by the active controller.";
     FENCED_BROKERS Gauge "kafka_controller_kafkacontroller_fencedbrokercount" []
         "Fenced brokers. Reported by the active controller.";
+    BROKER_FENCED Gauge "ottla_broker_fenced" ["broker"] "1 for each fenced broker. Reported by the active controller.";
     TIMED_OUT_HEARTBEATS Gauge "kafka_controller_kafkacontroller_timedoutbrokerheartbeatcount" []
         "Broker heartbeats that timed out on this controller.";
     UNCLEAN_ELECTIONS Counter "kafka_controller_controllerstats_uncleanleaderelections_total" []
@@ -201,6 +202,9 @@ metrics! {
     GROUP_LAG_SECONDS Gauge "ottla_consumergroup_lag_seconds" ["consumergroup" "topic"]
         "Age of a group's oldest unread record, based on the record's timestamp. The age is 0 if only transaction \
          markers are unread. The metric is not reported if a partition has records but no committed offset.";
+    GROUP_STALLED Gauge "ottla_consumergroup_stalled_partition" ["consumergroup" "topic" "partition"]
+        "1 for each partition in which a group's offset is not advancing although its next record is at least a minute \
+         old. Reported by the group coordinator.";
     SHARE_UNDER_WAY Gauge "kafka_server_sharepartitionmetrics_inflightmessagecount" ["group" "topic" "partition"]
         "Number of offsets between a share group's start offset and the last record delivered to it. Reported by the \
          partition leader.";
@@ -220,6 +224,14 @@ metrics! {
         "Records that wait for the end of their back-off before they are delivered again. Reported by the leader.";
     SHARE_DISCARDED Counter "ottla_share_discarded_records_total" ["group" "topic" "partition"]
         "Records that reached `share.delivery.count.limit` without being accepted, since this broker started.";
+    SHARE_EXPIRED_LOCKS Counter "ottla_share_expired_locks_total" ["group" "topic" "partition"]
+        "Records whose acquisition lock expired before acknowledgement, since this broker started.";
+    SHARE_REDELIVERED Counter "ottla_share_redelivered_records_total" ["group" "topic" "partition"]
+        "Deliveries of records that had been delivered before, since this broker started. Includes the retries of \
+         released records.";
+    SHARE_FAILED_DEAD_LETTERS Counter "ottla_share_failed_dead_letters_total" ["group" "topic" "partition"]
+        "Rejected or discarded records that could not be written to the group's dead-letter topic, since this broker \
+         started.";
     DELAY_WAITING Gauge "ottla_delay_waiting_records" ["topic" "partition"]
         "Records in a delay topic that have not been delivered yet. Reported by the leader.";
     DELAY_NEXT_DUE Gauge "ottla_delay_next_due_timestamp_seconds" ["topic" "partition"]
@@ -369,6 +381,10 @@ metrics! {
         "Bytes of quorum requests sent by this node.";
     RAFT_BYTES_IN Counter "kafka_server_raftchannelmetrics_incoming_byte_total" []
         "Bytes of quorum responses received by this node.";
+    VOTER_SILENT Gauge "ottla_voter_silent" ["voter"]
+        "1 for each voter that is not responding to the active controller. Reported by every node.";
+    VOTER_LAGGING Gauge "ottla_voter_lagging" ["voter"]
+        "1 for each voter that responds but is missing committed metadata. Reported by every node.";
     CONDITION Gauge "ottla_health_condition" ["condition"]
         "1 while a health condition is active, otherwise 0. See docs/operate/troubleshooting.md.";
     CAUGHT_UP Gauge "ottla_caught_up" [] "1 once this node's replicas have caught up with their leaders after startup, \
@@ -394,6 +410,16 @@ metrics! {
     MEMORY_USED Gauge "ottla_memory_used_bytes" ["kind"] "Memory in use for requests, responses, caches and state.";
     MEMORY_WAITING Gauge "ottla_memory_waiting_fetch_count" []
         "Fetches of built-in services, such as the REST proxy, that are waiting for memory to hold their responses.";
+    DIRECTORY_FREE Gauge "ottla_log_directory_free_bytes" ["directory"]
+        "Free space of the file system that holds a data directory, measured every second. Absent while the directory \
+         is offline.";
+    DIRECTORY_TOTAL Gauge "ottla_log_directory_total_bytes" ["directory"]
+        "Size of the file system that holds a data directory.";
+    DIRECTORY_RESERVE Gauge "ottla_log_directory_reserve_bytes" ["directory"]
+        "The free space below which a data directory rejects produce requests (ottla.disk.reserve.bytes).";
+    LAST_BACKUP Gauge "ottla_backup_last_success_timestamp_seconds" []
+        "When this node's last successful backup began, as a Unix timestamp. The value survives restarts. Absent until \
+         the node has been backed up.";
     FULL_DIRECTORIES Gauge "ottla_full_log_directory_count" []
         "Data directories that reject writes because their free space is below ottla.disk.reserve.bytes.";
     STALLED_DIRECTORIES Gauge "ottla_stalled_log_directory_count" []

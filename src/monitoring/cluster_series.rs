@@ -27,6 +27,9 @@ pub fn collect(image: &ClusterImage) {
     set(&table::BROKERS, &[], active.len() as f64);
     set(&table::ACTIVE_BROKERS, &[], active.len() as f64);
     set(&table::FENCED_BROKERS, &[], (image.brokers.len() - active.len()) as f64);
+    for broker in image.brokers.iter().filter(|broker| broker.fenced) {
+        set(&table::BROKER_FENCED, &[&broker.id.to_string()], 1.0);
+    }
     for broker in active {
         let address = broker.endpoints.first().map(|endpoint| format!("{}:{}", endpoint.host, endpoint.port));
         set(&table::BROKER_ADDRESS, &[&broker.id.to_string(), &address.unwrap_or_default()], 1.0);

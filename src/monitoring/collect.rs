@@ -19,6 +19,7 @@ use ottla_api::table::APIS;
 use ottla_base::ids::{BrokerId, Offset, PartitionIndex, TopicIdPartition};
 use ottla_base::system;
 use ottla_base::version;
+use ottla_broker::facts::groups::topic_lags;
 use ottla_broker::quotas::Resource;
 use ottla_coordinator::group::{GroupSummary, SummarizeGroups};
 use ottla_coordinator::transaction::{CountTransactions, TransactionCounts, TransactionState};
@@ -106,7 +107,7 @@ impl Collector {
         let mut transactions = self.services.env.timeout(GROUPS_TIMEOUT, counted).await.unwrap_or_default();
         self.ask_leaders(&groups).await;
         let shared = share_groups::progress(&self.services, &groups).await;
-        let lag_times = self.services.group_lags.lag_times().await;
+        let lag_times = topic_lags(&self.services.group_lags).await;
         let page = series::collect(&mut || {
             let image = self.services.metadata.image();
             self.cluster(&image);
@@ -201,6 +202,10 @@ impl Collector {
         let found = self.health.findings();
         for condition in ottla_metrics::all_conditions() {
             flag(&table::CONDITION, &[condition.name], found.iter().any(|finding| finding.condition == condition));
+        }
+        let voters = self.health.unhealthy_voters();
+        for (metric, voters) in [(&table::VOTER_SILENT, voters.silent), (&table::VOTER_LAGGING, voters.lagging)] {
+            voters.iter().for_each(|voter| set(metric, &[&voter.to_string()], 1.0));
         }
         flag(&table::CAUGHT_UP, &[], self.not_caught_up().is_none());
         flag(&table::MAY_STOP, &[], self.health.seemed_free_to_stop());

@@ -1,11 +1,11 @@
-//! The series of disk health and I/O scheduling, and of the process's own faults.
+//! The series of disk space, disk health, backups and I/O scheduling, and of the process's own faults.
 
 use crate::series::set;
 use ottla_api::Services;
 use ottla_base::env::recorded_panics;
 use ottla_base::log_queue::log_output_figures;
 use ottla_metrics as table;
-use ottla_partitions::DiskCare;
+use ottla_partitions::{DirectorySpace, DiskCare};
 
 pub(crate) fn collect(services: &Services) {
     let care = DiskCare(&services.partitions);
@@ -26,6 +26,15 @@ pub(crate) fn collect(services: &Services) {
         (&table::DROPPED_LOG_LINES, log_output_figures().dropped_lines),
     ] {
         set(metric, &[], value as f64);
+    }
+    for DirectorySpace { path, free_bytes, total_bytes, reserve_bytes } in care.spaces() {
+        let labels: &[&str] = &[&path.to_string_lossy()];
+        set(&table::DIRECTORY_FREE, labels, free_bytes as f64);
+        set(&table::DIRECTORY_TOTAL, labels, total_bytes as f64);
+        set(&table::DIRECTORY_RESERVE, labels, reserve_bytes as f64);
+    }
+    if let Some(begun_ms) = care.last_backup_ms() {
+        set(&table::LAST_BACKUP, &[], begun_ms as f64 / 1000.0);
     }
     let layout = care.layout();
     set(&table::STORAGE_UNSORTED, &[], layout.unsorted_bytes as f64);

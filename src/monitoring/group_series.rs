@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use super::series::set;
 use ottla_base::ids::{Offset, PartitionIndex, TopicName};
+use ottla_broker::facts::groups::GroupTopicLag;
 use ottla_coordinator::group::GroupId;
 use ottla_metrics as table;
 
@@ -21,10 +22,15 @@ pub struct GroupProgress {
     pub lag: Option<i64>,
 }
 
-/// Sets the lag of groups in time; `times` has it in milliseconds.
-pub fn collect_times(times: &[(GroupId, TopicName, i64)]) {
-    for (group, topic, time_ms) in times {
-        set(&table::GROUP_LAG_SECONDS, &[group, topic], *time_ms as f64 / 1000.0);
+/// Sets the time lag of groups, and the partitions in which they are stalled.
+pub fn collect_times(lags: &[GroupTopicLag]) {
+    for GroupTopicLag { group, topic, time_ms, stalled, .. } in lags {
+        if let Some(time_ms) = time_ms {
+            set(&table::GROUP_LAG_SECONDS, &[group, topic], *time_ms as f64 / 1000.0);
+        }
+        for partition in stalled {
+            set(&table::GROUP_STALLED, &[group, topic, &partition.to_string()], 1.0);
+        }
     }
 }
 

@@ -42,6 +42,9 @@ pub fn collect(services: &Services) {
         let labels: &[&str] = &[&group, &topic, &partition.to_string()];
         set(&table::SHARE_WAITING, labels, retries.waiting as f64);
         set(&table::SHARE_DISCARDED, labels, retries.discarded as f64);
+        set(&table::SHARE_EXPIRED_LOCKS, labels, retries.expired_locks as f64);
+        set(&table::SHARE_REDELIVERED, labels, retries.redeliveries as f64);
+        set(&table::SHARE_FAILED_DEAD_LETTERS, labels, retries.failed_dead_letters as f64);
     }
     for says in AcknowledgeType::ALL.into_iter().filter(|says| *says != AcknowledgeType::Gap) {
         set(&table::SHARE_ACKNOWLEDGED, &[says.name()], services.share_groups.acknowledged(says) as f64);

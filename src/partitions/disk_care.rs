@@ -19,7 +19,7 @@ use super::registry::Partitions;
 use super::repairs::{RETRY_PAUSE, Repairs, log_ends};
 use super::stall_watch::StallWatch;
 use ottla_base::env::{Env, SupervisedProgress, spawn_vital};
-use ottla_base::ids::{BrokerId, Offset, TopicIdPartition};
+use ottla_base::ids::{BrokerId, Offset, TopicIdPartition, WallMillis};
 use ottla_config::{Config, later_settings};
 use ottla_metadata::Metadata;
 use ottla_peer::Connector;
@@ -70,9 +70,38 @@ pub struct DiskCounters {
     pub scrub_passes: u64,
 }
 
+/// The file system that holds a data directory.
+pub struct DirectorySpace {
+    pub path: PathBuf,
+    pub free_bytes: u64,
+    pub total_bytes: u64,
+    /// The part of the free space that producers may not fill.
+    pub reserve_bytes: u64,
+}
+
 impl<'a> DiskCare<'a> {
     fn health(self) -> &'a DiskHealth {
         &self.0.replication().health
+    }
+
+    /// The space of each online directory at its last check. Never waits for a disk.
+    pub fn spaces(self) -> Vec<DirectorySpace> {
+        let online = self.0.log_dirs().open.iter().filter(|directory| directory.engine().failure().is_none());
+        let measured = online.filter_map(|directory| {
+            let space = DirCare(directory).last_space()?;
+            Some(DirectorySpace {
+                path: absolute(&directory.path),
+                free_bytes: space.usable_bytes,
+                total_bytes: space.total_bytes,
+                reserve_bytes: directory.reserve().bytes(),
+            })
+        });
+        measured.collect()
+    }
+
+    /// When this node's last successful backup began; `None` if no directory has recorded one.
+    pub fn last_backup_ms(self) -> Option<WallMillis> {
+        self.0.log_dirs().open.iter().filter_map(|directory| DirCare(directory).last_backup_ms()).max()
     }
 
     /// Starts the tasks of every directory.

@@ -65,7 +65,7 @@ pub use active_producer::ActiveProducer;
 pub use archived_jobs::ArchivedJobs;
 pub use cleaner::Cleaner;
 pub use directory_reports::DirectoryReports;
-pub use disk_care::{DamagedReplica, DiskCare, DiskCounters, DiskReport};
+pub use disk_care::{DamagedReplica, DirectorySpace, DiskCare, DiskCounters, DiskReport};
 pub use disk_health::{DirectoryFault, RepairFailure};
 pub use disk_watch::DiskWatch;
 pub use fetch::{

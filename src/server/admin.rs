@@ -33,6 +33,14 @@ pub enum AdminCommand {
     Backup { destination: PathBuf, own_copies: bool },
 }
 
+/// Reports that the client cannot find the backup that the broker has just written, so that it does not count as the
+/// last successful one. It is not a variant of [`AdminCommand`], which is exported.
+#[derive(Debug, serde::Serialize, serde::Deserialize)]
+#[serde(rename_all = "camelCase", deny_unknown_fields)]
+pub struct RetractBackup {
+    pub missing_backup: PathBuf,
+}
+
 /// The result of a command.
 #[derive(Clone, PartialEq, Eq, Debug, serde::Serialize, serde::Deserialize)]
 #[serde(rename_all = "camelCase")]
@@ -73,7 +81,10 @@ async fn serve_connection(env: &Env, source: &Arc<BackupSource>, partitions: &Pa
     let Some(Ok(_)) = env.timeout(TIMEOUT, reading.read_line(&mut line)).await else { return };
     let answer = match serde_json::from_str(&line) {
         Ok(command) => execute(env, source, partitions, command, disconnected(env, reading, &mut writing)).await,
-        Err(malformed) => AdminResponse::Failed(format!("invalid command: {malformed}")),
+        Err(malformed) => match serde_json::from_str(&line) {
+            Ok(request) => retract(env, source, request).await,
+            Err(_) => AdminResponse::Failed(format!("invalid command: {malformed}")),
+        },
     };
     let Ok(mut text) = serde_json::to_vec(&answer) else { return };
     text.push(b'\n');
@@ -114,4 +125,13 @@ async fn execute(
             AdminResponse::Failed(format!("{shown}: {why}"))
         }
     }
+}
+
+async fn retract(env: &Env, source: &BackupSource, request: RetractBackup) -> AdminResponse {
+    let shown = request.missing_backup.display().to_string();
+    if !source.retract(env, &request.missing_backup).await {
+        return AdminResponse::Failed(format!("{shown} is not the destination of the last backup"));
+    }
+    tracing::warn!(to = shown, why = "its client cannot see the directory that the broker wrote to", "backup failed");
+    AdminResponse::Done { files: 0, bytes: 0 }
 }

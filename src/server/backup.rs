@@ -13,14 +13,14 @@ use parking_lot::Mutex;
 use tokio::sync::oneshot;
 
 use ottla_base::env::{Env, SupervisedProgress};
-use ottla_base::ids::{Offset, PartitionIndex};
+use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_config::Config;
 use ottla_metadata::MetaStore;
-use ottla_partitions::{Partition, Partitions};
+use ottla_partitions::{DiskCare, Partition, Partitions};
 use ottla_storage::backups::Manifest;
 use ottla_storage::backups::staging::StagedBackup;
 use ottla_storage::backups::transfer::BackupTransfer;
-use ottla_storage::dirs::DataDir;
+use ottla_storage::dirs::{DataDir, DirCare};
 
 use super::disks::Disks;
 
@@ -49,6 +49,14 @@ pub(super) struct BackupSource {
     node_id: i32,
     /// The destinations of the transfers that have not ended.
     destinations: Arc<Mutex<BTreeSet<PathBuf>>>,
+    completed: Mutex<Option<CompletedBackup>>,
+}
+
+/// The last backup that this process completed.
+struct CompletedBackup {
+    destination: PathBuf,
+    /// When the successful backup before it began.
+    previous_ms: Option<WallMillis>,
 }
 
 impl BackupSource {
@@ -60,6 +68,7 @@ impl BackupSource {
             cluster_id: disks.cluster_id.to_string(),
             node_id: config.broker().node_id,
             destinations: Arc::default(),
+            completed: Mutex::default(),
         })
     }
 
@@ -85,7 +94,25 @@ impl BackupSource {
         };
         progress.finish();
         env.priority_blocking(move || staged.release()).await;
-        outcome
+        let manifest = outcome?;
+        let previous_ms = DiskCare(partitions).last_backup_ms();
+        *self.completed.lock() = Some(CompletedBackup { destination: request.to.to_owned(), previous_ms });
+        self.set_last_backup_ms(env, Some(manifest.begun_ms)).await;
+        Ok(manifest)
+    }
+
+    /// Stops counting the last backup as successful, if it was written to `destination`. Returns whether it was.
+    pub(super) async fn retract(&self, env: &Env, destination: &Path) -> bool {
+        let completed = self.completed.lock().take_if(|completed| completed.destination == destination);
+        let Some(completed) = completed else { return false };
+        self.set_last_backup_ms(env, completed.previous_ms).await;
+        true
+    }
+
+    async fn set_last_backup_ms(&self, env: &Env, begun_ms: Option<WallMillis>) {
+        let directories = self.directories.clone();
+        let write = move || directories.iter().for_each(|directory| DirCare(directory).set_last_backup_ms(begun_ms));
+        env.priority_blocking(write).await;
     }
 
     async fn stage(&self, env: &Env, partitions: &Partitions) -> Result<StagedBackup, String> {

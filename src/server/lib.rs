@@ -53,7 +53,7 @@ use std::time::Duration;
 use arc_swap::ArcSwap;
 use tokio::sync::watch;
 
-pub use admin::{AdminCommand, AdminResponse, SOCKET};
+pub use admin::{AdminCommand, AdminResponse, RetractBackup, SOCKET};
 pub use disks::SimulatedDisks;
 pub use memory::workers_max;
 pub use stopping::AfterStop;
@@ -637,8 +637,8 @@ async fn health(
     Ok(Health::new(services.clone(), QuorumInquiry::new(services.metadata.clone(), seeds), formatted))
 }
 
-/// Serves metrics and health, and answers the inquiry about this node. Health is evaluated only if it is visible: on
-/// that listener, or in the log of a broker that `announces` itself.
+/// Serves metrics and health, and answers the inquiry about this node. That response contains the node's health, so
+/// only a simulated node may omit the checks: if it has no such listener, and does not write a log (`announces`).
 async fn observe(
     services: &Arc<Services>,
     (network, web): (&Network, &Arc<WebServices>),
@@ -650,7 +650,7 @@ async fn observe(
     let web = Arc::clone(web);
     collector.further.get_or_init(|| Box::new(move || web.readings()));
     let address = serve_metrics(env, &config, &collector).await?;
-    if announces || address.is_some() {
+    if !env.is_simulated() || announces || address.is_some() {
         spawn_vital(env, "health", collector.clone().watch());
     }
     collector.answer_inquiries();

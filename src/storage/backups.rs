@@ -3,6 +3,7 @@
 //! Invariants: the manifest is written last, after everything else is on stable storage, so a folder without one is not
 //! a backup. Other users of the machine can never read any part of a copy, since it holds records and passwords.
 
+pub(crate) mod last_backup;
 pub mod staging;
 pub mod transfer;
 

@@ -22,7 +22,7 @@ use tokio::sync::oneshot;
 pub use care::{DirCare, PerIo};
 pub use salvage::{SetAsideVerdict, open_repaired};
 
-use super::backups::remove_staging;
+use super::backups::{last_backup, remove_staging};
 use super::durable::{create_durably, write_durably};
 use super::engine::{Engine, EngineLayout, EngineOptions, MemoryDisk, StorageFailure, UpkeepRules, Write};
 use super::index_loss::IndexLoss;
@@ -33,7 +33,7 @@ use super::reserve::{Reserve, ReserveChange, Space};
 use super::tail::TailCache;
 use ottla_base::env::Env;
 use ottla_base::formats;
-use ottla_base::ids::{KafkaUuid, TopicIdPartition};
+use ottla_base::ids::{KafkaUuid, TopicIdPartition, WallMillis};
 use ottla_base::system::{self, VolumeSpace};
 use ottla_base::version::LATEST_LEVEL;
 use ottla_encryption::KeyRing;
@@ -335,6 +335,8 @@ pub struct DataDir {
     /// The cluster's finalized level of `ottla.version`.
     finalized_level: AtomicI16,
     logs_open: AtomicUsize,
+    /// When the node's last successful backup began.
+    last_backup_ms: Mutex<Option<WallMillis>>,
     holder: Holder,
 }
 
@@ -425,8 +427,13 @@ impl DataDir {
         let reserve = Arc::new(Reserve::new(options.reserve_bytes));
         let home = Arc::new(LogHome { directory: id, engine, tail, reserve });
         let (next_number, logs_open) = (Mutex::new(next_number), AtomicUsize::new(0));
+        let finalized_level = AtomicI16::new(0);
+        let last_backup_ms = Mutex::new(match holder {
+            Holder::Disk { .. } => last_backup::read(&path),
+            Holder::Memory(_) => None,
+        });
         let directory =
-            DataDir { id, path, home, next_number, version, finalized_level: AtomicI16::new(0), logs_open, holder };
+            DataDir { id, path, home, next_number, version, finalized_level, logs_open, last_backup_ms, holder };
         directory.check_free_space();
         Ok(directory)
     }

@@ -49,6 +49,8 @@ pub struct Reserve {
     bytes: AtomicU64,
     /// The free space at the last check.
     free: AtomicU64,
+    /// The size of the file system at the last check; 0 before the first one.
+    total: AtomicU64,
     /// Bytes written since then.
     since: AtomicU64,
     low: AtomicBool,
@@ -66,7 +68,7 @@ impl Reserve {
     pub fn new(setting: i64) -> Reserve {
         let (bytes, since, check_due) = (AtomicU64::new(0), AtomicU64::new(0), Notify::new());
         let (free, (low, is_pretended, wanted, credit)) = (AtomicU64::new(u64::MAX), Default::default());
-        Reserve { setting, bytes, free, since, low, is_pretended, wanted, credit, check_due }
+        Reserve { setting, bytes, free, total: AtomicU64::new(0), since, low, is_pretended, wanted, credit, check_due }
     }
 
     /// Refuses records as on a full disk, whatever space is free, or stops that. A fault of `ottla dev`.
@@ -79,6 +81,7 @@ impl Reserve {
         let bytes = reserve_bytes(self.setting, space.total_bytes);
         self.bytes.store(bytes, Ordering::Relaxed);
         self.free.store(space.usable_bytes, Ordering::Relaxed);
+        self.total.store(space.total_bytes, Ordering::Relaxed);
         self.since.store(queued_bytes, Ordering::Relaxed);
         let was_low = self.low.load(Ordering::Relaxed);
         let low = is_low(self.left(), bytes, was_low);
@@ -148,6 +151,12 @@ impl Reserve {
     /// The size of the reserve.
     pub fn bytes(&self) -> u64 {
         self.bytes.load(Ordering::Relaxed)
+    }
+
+    /// The result of the last check; `None` if the file system reports no size.
+    pub(crate) fn last_space(&self) -> Option<Space> {
+        let total_bytes = self.total.load(Ordering::Relaxed);
+        (total_bytes > 0).then(|| Space { total_bytes, usable_bytes: self.free.load(Ordering::Relaxed) })
     }
 
     fn left(&self) -> u64 {

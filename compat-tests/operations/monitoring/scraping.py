@@ -1,10 +1,7 @@
 """Prometheus scrapes three nodes: the dashboard has data, sums are the truth, and alerts are silent until a fault."""
 
-import json
-import math
 import socket
 import ssl
-from functools import partial
 from pathlib import Path
 
 from confluent_kafka import Consumer, Producer, TopicPartition
@@ -12,9 +9,10 @@ from harness import load, tiered
 from harness.cluster import Cluster
 from harness.stores import Stores, must, run
 from harness.waiting import LIMIT_S, until
+from loads import back_up
 from nodes import await_healthy, controller, expect, page
 from refusals import with_certificates
-from server import DOCS, Prometheus, program
+from server import Prometheus, program
 
 PARTITIONS, RECORDS, COMMITTED = 6, 100, 40
 ORDERS = '{topic="orders"}'
@@ -48,28 +46,35 @@ def test_prometheus(work: Path) -> None:
     # Leaders must stay where they are, also on a busy machine.
     steady = {"broker.session.timeout.ms": "9000", "replica.lag.time.max.ms": "30000"}
     cluster = Cluster(work, settings={**with_certificates(stores), **steady, **tiered.tier_settings(work)})
-    with Prometheus(work, cluster) as server, cluster:
+    with Prometheus(work, {"ottla": cluster.nodes}) as server, cluster:
         ledger = use(cluster)
         await_healthy(cluster.nodes)
         server.await_scrapes()
         sums(server, 3)
         server.await_value(f"sum(kafka_server_brokertopicmetrics_messagesin_total{ORDERS})", PARTITIONS * RECORDS)
         errors(server, cluster)
+        expect("a backup", back_up(cluster.node(1), work / "backup")[0] == 0, "it failed")
         dashboard(server)
         ledger.stop()
         certificates(server, stores)
-        until("no alert is pending or firing", lambda: server.get("alerts")["alerts"], lambda active: not active)
+        until("no alert is pending or firing", lambda: summaries(server), lambda active: not active)
         rules = server.get("rules")["groups"][0]["rules"]
         expect("every rule was evaluated", all(rule["health"] == "ok" for rule in rules), rules)
         # Its other remarks are about Kafka's names.
         said = run(program("promtool"), "check", "metrics", text=page(controller(cluster), "/metrics")[1])[1]
         expect("promtool reads the page", "error while linting" not in said, said)
-        controller(cluster).kill()
+        dead = controller(cluster)
+        dead.kill()
         sums(server, 2)
-        pending = {"OttlaNodeDown", "OttlaVoterSilent", "OttlaBrokerFenced", "OttlaUnderReplicated"}
-        until("the alerts of a dead node",
-              lambda: {one["labels"]["alertname"] for one in server.get("alerts")["alerts"]},
-              lambda active: active == pending)
+        pending = {f"Node 127.0.0.1:{dead.second_port} is not responding", f"Voter {dead.number} is not responding",
+                   f"Broker {dead.number} is fenced", f"Replicas on broker {dead.number} are out of sync"}
+        until("the alerts of a dead node name it", lambda: summaries(server), lambda active: active == pending)
+
+
+def summaries(server: Prometheus) -> set[str]:
+    """The pending and firing alerts, except those that the machine's disk and the single backup cause."""
+    return {one["annotations"]["summary"] for one in server.get("alerts")["alerts"]
+            if not one["labels"]["alertname"].startswith(("OttlaDiskFillsUp", "OttlaBackupMissing"))}
 
 
 def use(cluster: Cluster) -> load.Ledger:
@@ -126,14 +131,9 @@ def errors(server: Prometheus, cluster: Cluster) -> None:
 
 
 def dashboard(server: Prometheus) -> None:
-    """Every query of the dashboard returns a number."""
-    panels = json.loads((DOCS / "grafana" / "dashboard.json").read_text())["panels"]
-    queries = [target["expr"] for panel in panels for target in panel.get("targets", [])]
-    expect("the dashboard has queries", len(queries) > 20, queries)
+    """Every query of the dashboard returns a number. The test of incidents has a queue for the other panels."""
     expect("the choice of clusters", server.get("label/job/values", **{"match[]": "ottla_build_info"}) == ["ottla"], "")
-    for query in queries:
-        filled = query.replace("$job", "ottla").replace("$__rate_interval", "1m")
-        until(f"{filled} has data", partial(server.values, filled), lambda seen: any(map(math.isfinite, seen)))
+    server.check_panels("ottla", lambda section: not section.startswith("Queues"))
 
 
 def certificates(server: Prometheus, stores: Stores) -> None:

@@ -1,16 +1,18 @@
 """Debian's Prometheus, as a process that scrapes the nodes of a cluster."""
 
 import json
+import math
 import shutil
 import subprocess
 import urllib.parse
 import urllib.request
+from collections.abc import Callable, Mapping, Sequence
+from functools import partial
 from pathlib import Path
 from typing import Any
 
 from harness import toolchain
-from harness.broker import free_ports
-from harness.cluster import Cluster
+from harness.broker import Broker, free_ports
 from harness.report import Unavailable
 from harness.waiting import LIMIT_S, until
 
@@ -27,17 +29,19 @@ def program(name: str) -> str:
 
 
 class Prometheus:
-    """Scrapes every second as job `ottla`, and evaluates the alerts."""
+    """Scrapes the nodes of each job, and evaluates the alerts."""
 
-    def __init__(self, work: Path, cluster: Cluster) -> None:
+    def __init__(self, work: Path, jobs: Mapping[str, Sequence[Broker]], interval_s: int = 1) -> None:
         (self.port,) = free_ports(1)
         self.work = work / "prometheus"
         self.work.mkdir(parents=True)
-        self.targets = [{"targets": [f"127.0.0.1:{node.second_port}"]} for node in cluster.nodes]
+        self.targets = {job: [f"127.0.0.1:{node.second_port}" for node in nodes] for job, nodes in jobs.items()}
+        self.interval = f"{interval_s}s"
 
     def __enter__(self) -> "Prometheus":
-        settings = {"global": {"scrape_interval": "1s", "evaluation_interval": "1s"}, "rule_files": [str(RULES)],
-                    "scrape_configs": [{"job_name": "ottla", "static_configs": self.targets}]}
+        jobs = [{"job_name": job, "static_configs": [{"targets": targets}]} for job, targets in self.targets.items()]
+        settings = {"global": {"scrape_interval": self.interval, "evaluation_interval": self.interval},
+                    "rule_files": [str(RULES)], "scrape_configs": jobs}
         (self.work / "settings.yml").write_text(json.dumps(settings))
         command = [program("prometheus"), "--config.file=settings.yml", "--storage.tsdb.path=data",
                    f"--web.listen-address=127.0.0.1:{self.port}"]
@@ -63,7 +67,7 @@ class Prometheus:
         """Waits until every node has been scraped."""
         def scraped() -> bool:
             try:
-                return self.values("sum(up)") == [len(self.targets)]
+                return self.values("sum(up)") == [sum(map(len, self.targets.values()))]
             except OSError:
                 return False
 
@@ -72,3 +76,17 @@ class Prometheus:
     def await_value(self, query: str, value: float) -> None:
         """Waits until a query returns this number and no other."""
         until(f"{query} is {value}", lambda: self.values(query), lambda seen: seen == [value])
+
+    def check_panels(self, job: str, has_section: Callable[[str], bool]) -> None:
+        """Every query in these sections of the dashboard returns a number."""
+        section = ""
+        queries = []
+        for panel in json.loads((DOCS / "grafana" / "dashboard.json").read_text())["panels"]:
+            if panel["type"] == "row":
+                section = panel["title"]
+            elif has_section(section):
+                queries += [target["expr"] for target in panel["targets"]]
+        assert queries, "the dashboard has no such section"
+        for query in queries:
+            filled = query.replace("$job", job).replace("$__rate_interval", "1m")
+            until(f"{filled} has data", partial(self.values, filled), lambda seen: any(map(math.isfinite, seen)))

@@ -22,6 +22,20 @@ def status_until(bootstrap: str, code: int, sentence: str) -> str:
     return until(sentence, look)
 
 
+def test_status_of_three_dev_nodes(work: Path) -> None:
+    """Only the first node of `ottla dev` has a metrics listener, but every node checks its health."""
+    command = [os.environ["OTTLA_BIN"], "dev", "--nodes", "3", "--free-ports", "--json", "--exit-with-parent"]
+    with subprocess.Popen(command, env={**os.environ, "TMPDIR": str(work)}, stdout=subprocess.PIPE, text=True) as dev:
+        try:
+            assert dev.stdout
+            bootstrap = json.loads(dev.stdout.readline())["bootstrap_servers"]
+            output = until("every node is safe to restart", lambda: status_until(bootstrap, 0, "all 3 nodes are up"),
+                           lambda output: output.count(" safe\n") == 3, limit_s=30)
+            assert "no active controller" not in output and "\nLast backup: none recorded\n" in output
+        finally:
+            dev.terminate()
+
+
 def check_keys(site: Site) -> None:
     """The hot key is named with its share and its partition, and cannot command the terminal."""
     partition = data_incidents.hot_key(site, "clicks", "big\x1b[2J")

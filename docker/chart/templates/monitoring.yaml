@@ -25,17 +25,10 @@ spec:
 
 {{- if $monitoring.rules.enabled }}
 {{- $source := .Files.Get "files/alerts.yml" | replace `job=~"ottla.*"` (printf "job=%q" $job) | fromYaml }}
-{{- $claims := printf `namespace=%q,persistentvolumeclaim=~"data-%s(-controller)?-[0-9]+"` .Release.Namespace
-  (include "ottla.name" .) }}
 {{- $unknown := $monitoring.rules.without | default list }}
 {{- $rules := list }}
 {{- range (required (print "files/alerts.yml" $noLink) $source.groups | first).rules }}
   {{- $_ := merge .labels (dict "namespace" $.Release.Namespace "release" $.Release.Name) }}
-  {{- if contains "node_filesystem_avail_bytes" .expr }}
-    {{- $ofKubelet := printf "kubelet_volume_stats_available_bytes{%s}" $claims }}
-    {{- $_ := set . "expr" (regexReplaceAllLiteral "node_filesystem_avail_bytes[{][^}]*[}]" .expr $ofKubelet) }}
-    {{- $_ := set .annotations "description" "The volume will be full within a day. Expand it, or add brokers." }}
-  {{- end }}
   {{- if not (has .alert $unknown) }}{{ $rules = append $rules . }}{{ end }}
   {{- $unknown = without $unknown .alert }}
 {{- end }}

@@ -38,7 +38,7 @@ use ottla_admin::groups::{FindUnread, InspectGroup, LagHistoryInquiry, ListGroup
 use ottla_admin::jobs::{JobPageInquiry, JobsInquiry, KeysInquiry, LedEndsInquiry, StartJob};
 use ottla_admin::loads::{PartitionLoadsInquiry, TopicLoadsInquiry};
 use ottla_admin::mirrors::{MembershipInquiry, MirrorCommand, MirrorsInquiry};
-use ottla_admin::nodes::NodeStatusInquiry;
+use ottla_admin::nodes::{LastBackupRequest, NodeStatusInquiry};
 use ottla_admin::refusals::RefusalsInquiry;
 use ottla_admin::roles::RolesInquiry;
 use ottla_admin::standby::{CredentialsInquiry, TakeoverInquiry};
@@ -53,6 +53,7 @@ use ottla_wire::reply::{Body, ResponseTo};
 async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiError> {
     match name {
         NodeStatusInquiry::NAME => run(ctx, json, nodes::status).await,
+        LastBackupRequest::NAME => run(ctx, json, nodes::last_backup).await,
         TopicLoadsInquiry::NAME => run(ctx, json, loads::of_topics).await,
         PartitionLoadsInquiry::NAME => run(ctx, json, loads::of_partitions).await,
         TierInquiry::NAME => run(ctx, json, tier::answer).await,

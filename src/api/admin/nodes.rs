@@ -1,7 +1,7 @@
 //! The state of this node. A layer above this crate watches its health, and answers through a field of `Services`.
 
 use crate::context::Context;
-use ottla_admin::nodes::{NodeReport, NodeStatusInquiry};
+use ottla_admin::nodes::{LastBackup, LastBackupRequest, NodeReport, NodeStatusInquiry};
 use ottla_base::error::{ApiError, ErrorCode};
 use ottla_partitions::DiskCare;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
@@ -34,6 +34,16 @@ pub(super) async fn status(ctx: &Context, asked: NodeStatusInquiry) -> Result<Op
         });
     }
     Ok(Some(report))
+}
+
+pub(super) async fn last_backup(ctx: &Context, _: LastBackupRequest) -> Result<LastBackup, ApiError> {
+    // `ottla status` sends this request for every user, so a denial is not audited.
+    if !ctx.may(Operation::Describe, ResourceType::Cluster, CLUSTER_NAME) {
+        return Err(ApiError::new(ErrorCode::ClusterAuthorizationFailed, "Describe on the cluster is required"));
+    }
+    let begun_ms = DiskCare(&ctx.services.partitions).last_backup_ms();
+    let age_ms = begun_ms.map(|begun_ms| (ctx.services.env.wall_ms() - begun_ms).max(0));
+    Ok(LastBackup { begun_ms, age_ms })
 }
 
 fn may_describe_damaged_topics(ctx: &Context) -> bool {

@@ -130,6 +130,7 @@ impl NodeOverview {
         self.facts.as_ref().map(|facts| match facts.seems_safe_to_restart {
             true if facts.restart_notes.is_empty() => "safe",
             true => "causes an outage",
+            false if facts.restart_notes.is_empty() => "unknown",
             false => "not now",
         })
     }

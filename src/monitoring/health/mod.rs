@@ -25,7 +25,7 @@ use parking_lot::Mutex;
 
 use self::finding::{HealthFinding, counted};
 use self::mirrors::MirrorHealth;
-use self::quorum::{OwnIdentity, PULL_INTERVAL_MS, QuorumView};
+use self::quorum::{OwnIdentity, PULL_INTERVAL_MS, QuorumView, UnhealthyVoters};
 use self::replicas::ReplicaSurvey;
 use self::tier::TierHealth;
 use self::users::FormattedUsers;
@@ -46,6 +46,7 @@ const JUST_STARTED: Duration = Duration::from_secs(10);
 const CONFIRM_PAUSE: Duration = Duration::from_millis(50);
 
 const NO_CONTROLLER: &str = "no active controller is responding, so the cluster state is unknown";
+const NOT_CHECKED: &str = "this node has not checked the quorum yet, so the cluster state is unknown";
 
 /// The health of a node.
 pub struct Health {
@@ -71,6 +72,8 @@ pub struct Health {
 /// What the task saw last.
 #[derive(Default)]
 struct HealthLook {
+    /// False until the first request to the quorum has ended.
+    is_checked: bool,
     /// `None` without a leader that most voters answer.
     view: Option<QuorumView>,
     findings: Vec<HealthFinding>,
@@ -146,7 +149,7 @@ impl Health {
             return None;
         }
         let (services, last) = (&self.services, self.last.lock().clone());
-        let Some(view) = &last.view else { return Some(NO_CONTROLLER) };
+        let Some(view) = &last.view else { return Some(if last.is_checked { NO_CONTROLLER } else { NOT_CHECKED }) };
         if services.metadata.applied_end() < view.committed {
             return Some("this node's metadata is not up to date");
         }
@@ -193,15 +196,23 @@ impl Health {
         self.last_verdict_on_stop().is_ok()
     }
 
-    /// The same, with the costs or the reasons.
+    /// The same, with the costs or the reasons. There is no reason while the quorum has not been checked.
     pub(crate) fn last_verdict_on_stop(&self) -> Result<Vec<String>, Vec<String>> {
         let last = self.last.lock().clone();
+        if !last.is_checked {
+            return Err(Vec::new());
+        }
         self.judge_stop(last.view.as_ref().ok_or_else(|| vec![NO_CONTROLLER.to_owned()])?)
     }
 
     /// The quorum as it was seen last; `None` without a leader that most voters answer.
     pub(crate) fn quorum_facts(&self) -> Option<QuorumFacts> {
         self.last.lock().view.as_ref().map(QuorumView::facts)
+    }
+
+    /// The voters that were silent or lagging when the quorum was seen last.
+    pub(crate) fn unhealthy_voters(&self) -> UnhealthyVoters {
+        self.last.lock().view.as_ref().map(QuorumView::unhealthy_voters).unwrap_or_default()
     }
 
     /// The voters of the last quorum that had a leader.
@@ -255,7 +266,7 @@ impl Health {
             let survey = self.survey(&services.metadata.image());
             let records_behind = self.lag(&survey.behind);
             let is_electing = view.is_none() && findings.iter().all(|one| one.condition != &Condition::REFUSED);
-            *self.last.lock() = Arc::new(HealthLook { view, findings, records_behind });
+            *self.last.lock() = Arc::new(HealthLook { is_checked: true, view, findings, records_behind });
             let (now, session) = (services.env.now(), services.config.load().broker().broker_session_timeout_ms);
             conditions.note(&self.findings(), now, millis(session));
             let progress = CopyProgress {

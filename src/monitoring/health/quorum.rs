@@ -31,6 +31,13 @@ pub struct QuorumView {
     pub committed: Offset,
 }
 
+/// The voters that weaken the quorum.
+#[derive(Default)]
+pub struct UnhealthyVoters {
+    pub silent: Vec<BrokerId>,
+    pub lagging: Vec<BrokerId>,
+}
+
 impl OwnIdentity {
     fn is(self, voter: &QuorumReplica) -> bool {
         // Voters that are a setting have no directory on either side.
@@ -117,6 +124,15 @@ impl QuorumView {
             }
         }
         found
+    }
+
+    /// The voters that [`QuorumView::findings`] reports as silent or lagging.
+    pub fn unhealthy_voters(&self) -> UnhealthyVoters {
+        let unhealthy = || self.state.voters.iter().filter(|voter| !self.counts(voter));
+        UnhealthyVoters {
+            silent: unhealthy().filter(|voter| !self.answers(voter)).map(|voter| voter.id).collect(),
+            lagging: unhealthy().filter(|voter| self.answers(voter)).map(|voter| voter.id).collect(),
+        }
     }
 
     /// Why the voter of this node has not caught up. A controller that is no voter, never was one and does not join by
@@ -246,6 +262,8 @@ mod tests {
             |view: &QuorumView, me| view.findings(me).iter().map(|one| one.condition.name).collect::<Vec<_>>();
         let seen = view(&[(5000, 10), (0, 10), (0, 3)]);
         assert_eq!(conditions(&seen, ME), ["voter_silent", "voter_lags"]);
+        assert_eq!(seen.unhealthy_voters().silent, [BrokerId(1)]);
+        assert_eq!(seen.unhealthy_voters().lagging, [BrokerId(3)]);
         assert!(seen.findings(ME)[1].details.ends_with("is 7 metadata entries behind"));
         let replaced = OwnIdentity { directory: Some(KafkaUuid(999)), ..ME };
         assert_eq!(conditions(&seen, replaced)[0], "only_observer");

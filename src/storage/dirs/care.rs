@@ -5,10 +5,12 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use super::{DataDir, Holder, ballast, format_row};
+use crate::backups::last_backup;
 use crate::engine::{DamageCounts, DiskFaults, EngineLayout, StorageFailure, Write};
 use crate::keys::LogNumber;
+use crate::reserve::Space;
 use ottla_base::formats;
-use ottla_base::ids::Offset;
+use ottla_base::ids::{Offset, WallMillis};
 
 /// The health operations of a directory. They are not methods of [`DataDir`], because that type is exported.
 #[derive(Clone, Copy)]
@@ -26,6 +28,24 @@ impl DirCare<'_> {
     pub fn io_ages(self) -> PerIo<Duration> {
         let (writes, reads) = self.0.engine().io_ages();
         PerIo { writes, reads }
+    }
+
+    /// The space at the last check. Unlike [`DataDir::space`], it never waits for the disk.
+    pub fn last_space(self) -> Option<Space> {
+        self.0.reserve().last_space()
+    }
+
+    /// When the node's last successful backup began, if this directory has recorded one.
+    pub fn last_backup_ms(self) -> Option<WallMillis> {
+        *self.0.last_backup_ms.lock()
+    }
+
+    /// Records that time. If it cannot be written, as on a full disk, it is known until the next restart. Blocking.
+    pub fn set_last_backup_ms(self, begun_ms: Option<WallMillis>) {
+        *self.0.last_backup_ms.lock() = begun_ms;
+        if let Err(error) = last_backup::write(&self.0.path, begun_ms) {
+            tracing::warn!(path = %self.0.path.display(), %error, "cannot store the time of the last backup");
+        }
     }
 
     /// While writes are stalled, appends are rejected once the queue is full. While reads are, they fail at once.
