@@ -1,6 +1,7 @@
 //! `ottla configs`: the settings of topics, brokers and groups, and the quotas of clients.
 //!
-//! Invariant: no value that was given is printed again, because it may be a secret.
+//! Invariant: no value that was given is printed again, because it may be a secret. Warnings show only retention limits
+//! and topic names.
 
 use std::collections::BTreeMap;
 use std::process::ExitCode;
@@ -9,18 +10,15 @@ use clap::{Args, Subcommand};
 use serde_json::{Value, json};
 
 use super::client::{ClientArgs, run_command};
-use super::output::{print_json, print_table};
-use super::streaming::warn;
+use super::output::{confirm_warnings, preview, print_json, print_table};
 use super::{print_error, print_line, refuse};
 use ottla_base::ids::BrokerId;
-use ottla_base::phrases::{counted, printable};
-use ottla_client::facts::delay_overview;
+use ottla_base::phrases::printable;
 use ottla_client::{
-    ClientError, ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, KafkaClient, QuotaKind,
-    QuotaOwner,
+    ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, KafkaClient, QuotaKind, QuotaOwner,
 };
 use ottla_config::broker_row;
-use ottla_config::queues::DELAY_TARGET;
+use ottla_tools::change_warnings::PlannedChange;
 use ottla_tools::quantities::setting_value;
 
 const OWNER: &str = "Entity";
@@ -75,16 +73,27 @@ enum ConfigsAction {
         keys: Vec<String>,
     },
     /// Set one or more values atomically. Other settings are unchanged.
+    ///
+    /// If the change deletes records at once, or names a topic that is missing or unusable, the command prints a
+    /// warning. On a terminal, it also asks for confirmation.
     Set {
         /// The settings and their new values. Durations and sizes can have a unit, such as 7d or 1GiB.
         #[arg(value_name = "KEY=VALUE", required = true, value_parser = key_and_value)]
         pairs: Vec<(String, String)>,
+
+        /// Do not ask for confirmation after a warning.
+        #[arg(long, short = 'y')]
+        yes: bool,
     },
     /// Delete overrides, so that the inherited or default values apply.
     Delete {
         /// The settings to delete.
         #[arg(value_name = "KEY", required = true)]
         keys: Vec<String>,
+
+        /// Do not ask for confirmation after a warning.
+        #[arg(long, short = 'y')]
+        yes: bool,
     },
 }
 
@@ -148,8 +157,10 @@ impl ConfigsArgs {
         let (keys, changes): (&[String], Vec<_>) = match &self.action {
             None => (&[], Vec::new()),
             Some(ConfigsAction::Describe { keys }) => (keys, Vec::new()),
-            Some(ConfigsAction::Set { pairs }) => (&[], pairs.iter().map(|(key, to)| change(key, Some(to))).collect()),
-            Some(ConfigsAction::Delete { keys }) => (&[], keys.iter().map(|key| change(key, None)).collect()),
+            Some(ConfigsAction::Set { pairs, .. }) => {
+                (&[], pairs.iter().map(|(key, to)| change(key, Some(to))).collect())
+            }
+            Some(ConfigsAction::Delete { keys, .. }) => (&[], keys.iter().map(|key| change(key, None)).collect()),
         };
         let owner = match self.owner.read() {
             Ok(ConfigOwner::AllQuotas) if !changes.is_empty() => {
@@ -209,7 +220,17 @@ impl ConfigsArgs {
         if let Some(unknown) = changes.iter().find(|it| (is_broker || it.value.is_none()) && !is_known(&it.name)) {
             return Err(format!("unknown setting {} for {of}", unknown.name));
         }
-        alter_with_warnings(client, of, changes).await?;
+        let warnings = preview(client, &[PlannedChange::AlterConfigs(of.clone(), changes.to_vec())]).await;
+        if !warnings.is_empty() {
+            // The user is not asked about a change that the broker would reject.
+            client.alter_configs(of, changes, true).await?;
+            let yes = matches!(
+                self.action,
+                Some(ConfigsAction::Set { yes: true, .. } | ConfigsAction::Delete { yes: true, .. })
+            );
+            confirm_warnings(&warnings, yes)?;
+        }
+        client.alter_configs(of, changes, false).await?;
         self.report(&of.to_string(), changes, |key| own.iter().any(|own| own == key));
         Ok(())
     }
@@ -304,30 +325,6 @@ impl ConfigOwnerArgs {
             None => Err(format!("specify an entity with one of {flags}")),
         }
     }
-}
-
-/// Changes settings, and warns if that leaves the waiting records of a delay topic to retention.
-pub(super) async fn alter_with_warnings(
-    client: &KafkaClient,
-    of: &ConfigResource,
-    changes: &[ConfigChange],
-) -> Result<(), ClientError> {
-    let ends_delivery = |it: &ConfigChange| it.name == DELAY_TARGET && it.value.iter().all(|it| it.trim().is_empty());
-    let delivery = match of {
-        ConfigResource::Topic(name) if changes.iter().any(ends_delivery) => {
-            Box::pin(delay_overview(client, name, 0)).await.ok().flatten()
-        }
-        _ => None,
-    };
-    client.alter_configs(of, changes, false).await?;
-    if let Some(waiting) = delivery.and_then(|it| it.waiting).filter(|count| *count > 0) {
-        warn(&format!(
-            "{of} has {}. Retention can now delete such records, unless retention.ms and retention.bytes are -1. To \
-             pause a delivery instead of ending it, use `ottla topics pause-delivery`",
-            counted(waiting, "undelivered record")
-        ));
-    }
-    Ok(())
 }
 
 /// All settings of a resource. A broker that is not running is an error at once, and is not waited for.

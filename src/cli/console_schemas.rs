@@ -94,6 +94,7 @@ impl SchemaProperties<'_> {
                     .await?
                     .ok_or_else(|| format!("subject {subject} does not exist"))?,
                 (None, Some(draft)) => {
+                    draft.warnings().iter().for_each(|warning| warn(warning));
                     let found = if registers {
                         registry.register(&subject, &draft).await
                     } else {

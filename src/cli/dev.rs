@@ -1,11 +1,12 @@
 //! `ottla dev`: its flags, what it prints, and what ends it.
 //!
-//! Invariant: standard output has the addresses and nothing else. The log goes to standard error.
+//! Invariant: standard output has the addresses and, except with `--json`, the tour of `--demo`. The log goes to standard error.
 
+use std::cell::Cell;
 use std::collections::BTreeMap;
 use std::future::pending;
 use std::io::Write;
-use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::path::PathBuf;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -18,11 +19,12 @@ use super::registry_access::registry_of;
 use super::streaming::warn;
 use super::{MACHINE, logging, print_error, read_text, refuse};
 use ottla_base::env::Env;
-use ottla_client::KafkaClient;
+use ottla_client::{Address, KafkaClient};
 use ottla_config::Sources;
 use ottla_dev::{
     ContainerAccess, DevAddresses, DevFailure, DevOptions, FAULTS_PORT, NODES_MAX, TopicWish, WatchedProcess,
 };
+use ottla_tools::demo::{DEAD_LETTERS, DemoShop, LAGGING_GROUP, ORDERS, QUEUE_GROUP};
 use ottla_tools::seed::{Seed, SeedTarget, load_seed};
 
 /// Run a broker for development and tests, with schema registry, REST proxy and console.
@@ -37,6 +39,7 @@ use ottla_tools::seed::{Seed, SeedTarget, load_seed};
 #[derive(Args)]
 #[command(after_help = "\
 Examples:
+  ottla dev --demo                                     # a small live shop to look around in
   ottla dev orders payments:6                          # localhost:9092, with two topics
   ottla dev --data-dir .ottla --seed seed              # keeps its data; starts with the files in ./seed
   ottla dev --advertise host.docker.internal           # containers connect to host.docker.internal:29092
@@ -66,6 +69,14 @@ pub(super) struct DevArgs {
     /// serialized if the subject TOPIC-value or TOPIC-key exists. A topic that already exists is left unchanged.
     #[arg(long, value_name = "DIR")]
     seed: Option<PathBuf>,
+
+    /// Run a small live shop: orders with schemas, a consumer group that lags, and a job queue with retries and dead
+    /// letters.
+    ///
+    /// The shop produces two orders per second, and its topics keep records for one hour. It uses the topics shop.* and
+    /// dlq.shop.emails, and the groups shop-*.
+    #[arg(long)]
+    demo: bool,
 
     /// Also accept connections from containers. HOST is the name or IP address that they use to reach this machine.
     ///
@@ -113,7 +124,7 @@ impl DevArgs {
         let (nodes, port, free_ports, containers) = (self.nodes, self.port, self.free_ports, self.containers());
         let options = DevOptions { nodes, data_dir, containers, port, free_ports, topics, sources, machine: MACHINE };
         let run = || run_client(async |env| self.serve(&env, options, &seed, watched).await);
-        if self.seed.is_some() { with_schema_stack(run) } else { run() }
+        if self.seed.is_some() || self.demo { with_schema_stack(run) } else { run() }
     }
 
     fn containers(&self) -> Option<ContainerAccess> {
@@ -140,11 +151,22 @@ impl DevArgs {
             }
             Err(failure) => return refuse(&format!("cannot handle signals: {failure}"), 1),
         };
+        let shop = Cell::new(None::<DemoShop>);
         let prepare = async |client: KafkaClient, addresses: &DevAddresses| {
-            Box::pin(load(client, seed, addresses)).await.map_err(|why| format!("--seed: {why}"))
+            Box::pin(load(client.clone(), seed, addresses)).await.map_err(|why| format!("--seed: {why}"))?;
+            if self.demo {
+                shop.set(Some(
+                    Box::pin(prepare_shop(&client, addresses)).await.map_err(|why| format!("--demo: {why}"))?,
+                ));
+            }
+            Ok(())
         };
-        let ready = |addresses: &DevAddresses| print(addresses, self.json, is_kept);
-        let steps = ((is_kept || self.seed.is_some()).then_some(prepare), ready);
+        let ready = |addresses: &DevAddresses| {
+            let Some(shop) = shop.take() else { return print(addresses, self.json, is_kept, "") };
+            shop.start(env, &broker_addresses(addresses));
+            print(addresses, self.json, is_kept, &tour(addresses))
+        };
+        let steps = ((is_kept || self.seed.is_some() || self.demo).then_some(prepare), ready);
         match Box::pin(ottla_dev::run(env, options, steps, end)).await {
             Ok(()) => ExitCode::SUCCESS,
             Err(DevFailure::Usage(why)) => refuse(&why, 2),
@@ -162,6 +184,39 @@ async fn load(client: KafkaClient, seed: &Seed, addresses: &DevAddresses) -> Res
         warn,
     };
     load_seed(seed, &target).await
+}
+
+async fn prepare_shop(client: &KafkaClient, addresses: &DevAddresses) -> Result<DemoShop, String> {
+    let registry = Arc::new(registry_of(client.env(), &addresses.registry_url, &BTreeMap::new())?);
+    DemoShop::prepare(client, registry).await.map_err(|error| error.to_string())
+}
+
+fn broker_addresses(addresses: &DevAddresses) -> Vec<Address> {
+    let sockets = addresses.nodes.iter().filter_map(|node| node.address.parse::<SocketAddr>().ok());
+    sockets.map(|socket| Address { host: socket.ip().to_string(), port: socket.port() }).collect()
+}
+
+/// What to look at in the demo shop.
+fn tour(addresses: &DevAddresses) -> String {
+    let console = &addresses.console_url;
+    let broker = addresses.nodes.first().map_or("", |node| &node.address);
+    let ottla = if broker.ends_with(":9092") { "ottla".to_owned() } else { format!("ottla -B {broker}") };
+    format!(
+        "
+A demo shop is running. Open it in the console:
+  Live orders, with an Avro schema   {console}/topics/{ORDERS}/records
+  A consumer group that lags         {console}/groups/group?id={LAGGING_GROUP}
+  A job queue with retries           {console}/groups/group?id={QUEUE_GROUP}
+  The jobs that failed               {console}/dead-letters
+
+Or, in another terminal:
+  {ottla} topics
+  {ottla} consume {ORDERS} --decode --last 5
+  {ottla} groups describe {LAGGING_GROUP}
+  {ottla} consume {DEAD_LETTERS} --last 5
+
+"
+    )
 }
 
 /// A host name or an IP address, without the brackets of IPv6.
@@ -198,18 +253,19 @@ fn end(env: &Env, watched: Option<WatchedProcess>) -> std::io::Result<impl Futur
 }
 
 /// A closed pipe is an error here: the test that waited for the addresses has ended, perhaps before it was watched.
-fn print(addresses: &DevAddresses, as_json: bool, is_kept: bool) -> Result<(), String> {
+fn print(addresses: &DevAddresses, as_json: bool, is_kept: bool, tour: &str) -> Result<(), String> {
     let text = if as_json {
+        tour.lines().for_each(print_error);
         serde_json::to_string(addresses).map_err(|e| e.to_string())?
     } else {
-        described(addresses, is_kept)
+        described(addresses, is_kept, tour)
     };
     std::io::stdout()
         .write_all((text + "\n").as_bytes())
         .map_err(|failure| format!("cannot print the addresses: {failure}"))
 }
 
-fn described(addresses: &DevAddresses, is_kept: bool) -> String {
+fn described(addresses: &DevAddresses, is_kept: bool, tour: &str) -> String {
     let DevAddresses { bootstrap_servers, registry_url, rest_url, console_url, metrics_url, faults_url, .. } =
         addresses;
     let is_usual = faults_url.ends_with(&format!(":{FAULTS_PORT}"));
@@ -229,7 +285,7 @@ REST proxy         {rest_url}
 Console            {console_url}
 Metrics            {metrics_url}
 Faults             {faults_url} (ottla fault{url} --help)
-{advertised}Ready. Ctrl-C ends it and {fate} {}",
+{advertised}{tour}Ready. Ctrl-C ends it and {fate} {}",
         addresses.data_dir.display()
     )
 }

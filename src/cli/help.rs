@@ -10,16 +10,28 @@ use super::commands::ClientCommand;
 use super::grammar::with_synonyms;
 use super::output::note_write;
 
-/// The commands that are clients, although they take the broker's flags.
-const OTHER_CLIENTS: [&str; 4] = ["schemas", "redrive", "restore-topic", "doctor"];
+/// The groups of `ottla --help`, each with its commands in order. A command that is in none is listed after them.
+const GROUPS: [(&str, &str); 7] = [
+    ("Commands to get started", "dev start topics produce consume groups status"),
+    ("Commands for records, schemas and queues", "get keys schemas redrive transactions connect"),
+    ("Commands for settings and access", "configs apply export-config policies users roles acls encryption erase"),
+    ("Commands to operate a cluster", "brokers clients refusals drain balance upgrade tier cluster-id api-versions"),
+    (
+        "Commands for backup and recovery",
+        "backup restore restore-topic restore-cluster verify dump recover skip-damaged",
+    ),
+    ("Commands for migration and mirroring", "migrate cluster-mirrors import export doctor"),
+    ("Commands for setup and testing", "config storage fault docs completion"),
+];
 
-const FOOTNOTE: &str = "\
-Examples:
+const EXAMPLES: &str = "  ottla dev --demo                               # try Ottla with a small live shop
   ottla                                          # start a broker on localhost:9092
-  ottla dev                                      # start a temporary broker for tests
   ottla topics create orders --partitions 3
   echo hello | ottla produce orders
-  ottla consume orders --from-beginning
+  ottla consume orders --from-beginning";
+
+const FOOTNOTE: &str = "\
+To select a cluster:
   ottla -B kafka-1:9092 topics                   # short for --bootstrap-server
   ottla --profile production status              # uses ~/.config/ottla/profiles/production.properties
 
@@ -54,23 +66,35 @@ impl CompletionArgs {
 
 /// The broker's command line with the clients in its help, and among what it suggests for a misspelt command.
 pub(super) fn with_clients(broker: Command) -> Command {
-    let (broker, clients) = (with_synonyms(broker), with_synonyms(ClientCommand::command()));
-    let (kafkas, ottlas): (Vec<_>, Vec<_>) = listed(&clients).partition(|it| it.get_name().starts_with("kafka-"));
-    let (other_clients, own): (Vec<_>, Vec<_>) = listed(&broker).partition(|it| OTHER_CLIENTS.contains(&it.get_name()));
+    let broker = with_synonyms(broker);
+    let clients = with_synonyms(ClientCommand::command());
     let style = broker.get_styles().get_header();
     let heading = |text: &str| format!("{style}{text}:{style:#}\n");
-    let template = [
-        "{about-with-newline}\n{usage-heading} {usage}\n\n".to_owned(),
-        heading("Commands for a running cluster"),
-        lines(&[ottlas, other_clients].concat()),
-        heading("Commands for a local broker and its data directories"),
-        lines(&own),
-        heading("Commands that replace Kafka's and Confluent's tools"),
-        lines(&kafkas),
-        heading("Broker options"),
-        "{options}{after-help}".to_owned(),
-    ];
-    broker.help_template(template.concat()).after_help(FOOTNOTE).subcommands(listed(&clients).cloned())
+    let about = broker.get_about().map(ToString::to_string).unwrap_or_default();
+    let mut template = format!("{about}\n\n{{usage-heading}} {{usage}}\n\n");
+    let mut remaining = Vec::from_iter(listed(&clients).chain(listed(&broker)));
+    for (place, (title, names)) in GROUPS.into_iter().enumerate() {
+        let mut commands = Vec::new();
+        for name in names.split(' ') {
+            commands.extend(remaining.extract_if(.., |command| command.get_name() == name));
+        }
+        template += &(heading(title) + &lines(&commands));
+        if place == 0 {
+            template += &(heading("Examples") + EXAMPLES + "\n\n");
+        }
+    }
+    let (kafkas, others): (Vec<_>, Vec<_>) = remaining.into_iter().partition(|it| it.get_name().starts_with("kafka-"));
+    if !others.is_empty() {
+        template += &(heading("Commands for other tasks") + &lines(&others));
+    }
+    template += &(heading("Commands that replace Kafka's and Confluent's tools") + &lines(&kafkas));
+    template += &(heading("Broker options") + "{options}{after-help}");
+    // What `--help` says about the broker's settings follows its options, so that the commands come first.
+    let long_about = broker.get_long_about().map(ToString::to_string).unwrap_or_default();
+    let details = long_about.split_once("\n\n").map_or("", |(_, details)| details);
+    let broker =
+        broker.help_template(template).after_help(FOOTNOTE).after_long_help(format!("{details}\n\n{FOOTNOTE}"));
+    broker.subcommands(listed(&clients).cloned())
 }
 
 fn listed(parent: &Command) -> impl Iterator<Item = &Command> {

@@ -9,12 +9,18 @@ use std::sync::OnceLock;
 
 use serde::Serialize;
 
+use super::streaming::warn;
 use super::{print_error, print_line, refuse};
 use ottla_admin::SilentNode;
-use ottla_base::phrases::{is_deceptive, printable};
+use ottla_base::phrases::{counted, is_deceptive, printable};
+use ottla_client::{KafkaClient, take_denial};
+use ottla_tools::change_warnings::{ChangeWarning, PlannedChange, WarningKind, change_warnings};
 
 /// A longer cell moves the rest of its row, and does not widen the others.
 const COLUMN_WIDTH_MAX: usize = 80;
+
+/// A new broker default can affect thousands of topics.
+const WARNINGS_SHOWN_MAX: usize = 20;
 
 /// The first write to standard output that failed.
 static FAILED_WRITE: OnceLock<io::Error> = OnceLock::new();
@@ -49,6 +55,36 @@ pub(super) fn warn_of_silent(silent: &[SilentNode]) {
     for SilentNode { node, why } in silent {
         print_error(&format!("ottla: warning: no diagnostics from node {node}: {}", printable(why)));
     }
+}
+
+/// The warnings that a command prints about changes that it has yet to make.
+pub(super) async fn preview(client: &KafkaClient, changes: &[PlannedChange]) -> Vec<ChangeWarning> {
+    let mut warnings = change_warnings(client, changes).await;
+    // A permission that only the preview lacks does not explain a later failure of the command.
+    take_denial(client);
+    warnings.retain(|warning| warning.kind != WarningKind::ShortensRetention);
+    warnings
+}
+
+pub(super) fn print_warnings(warnings: &[ChangeWarning]) {
+    let (shown, rest) = warnings.split_at(warnings.len().min(WARNINGS_SHOWN_MAX));
+    shown.iter().for_each(|warning| warn(&warning.to_string()));
+    if !rest.is_empty() {
+        let deleted = match rest.iter().filter_map(|warning| warning.records).fold(0, u64::saturating_add) {
+            0 => String::new(),
+            records => format!(", about the deletion of {}", counted(records, "record")),
+        };
+        warn(&format!("{} not shown{deleted}", counted(rest.len(), "more warning")));
+    }
+}
+
+/// Prints the warnings about a change, and asks whether to make it, unless `--yes` is given or nobody could see the
+/// question and answer it.
+pub(super) fn confirm_warnings(warnings: &[ChangeWarning], yes: bool) -> Result<(), String> {
+    print_warnings(warnings);
+    let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
+    let asks = is_interactive && warnings.iter().any(|warning| warning.kind.needs_confirmation());
+    confirm("Make this change anyway?", yes || !asks)
 }
 
 /// Asks a question that ends with its question mark, unless `--yes` has answered it. Anything but yes is an error.

@@ -22,7 +22,7 @@ use ottla_security::Secret;
 use ottla_security::acl::Operation;
 use ottla_security::web_access::{WebAccess, basic_login};
 use ottla_tools::records::{KeySample, LoadedSchema, SchemaLoader};
-use ottla_tools::remote_registry::{RemoteRegistry, bearer_login};
+use ottla_tools::remote_registry::{ENABLE_REGISTRY, RemoteRegistry, bearer_login};
 
 pub(super) const LOCAL_REGISTRY: &str = "http://localhost:8081";
 const URL_KEY: &str = "schema.registry.url";
@@ -109,7 +109,11 @@ impl RecordRegistryArgs {
             Some(url) => Some(registry_by(client.env(), url, properties)?),
             None => discover(client, properties).await?,
         };
-        let unknown = || format!("no schema registry was found; use --registry-url, or set {URL_KEY} in the profile");
+        let unknown = || {
+            format!(
+                "no schema registry was found; use --registry-url, or set {URL_KEY} in the profile. {ENABLE_REGISTRY}"
+            )
+        };
         Ok(SchemaLoader(registry.map(Arc::new).ok_or_else(unknown)))
     }
 
@@ -306,9 +310,10 @@ impl RegistryAccessArgs {
         let why = match self.client.connect(env).await {
             Ok(client) => match discover(&client, properties).await? {
                 Some(registry) => return Ok(Some(registry)),
-                None => {
-                    "the cluster has no registry, or you lack Describe or DescribeConfigs on the cluster".to_owned()
-                }
+                None => format!(
+                    "the cluster has no registry, or you lack Describe or DescribeConfigs on the cluster. \
+                     {ENABLE_REGISTRY}"
+                ),
             },
             Err(why) => why.lines().next().unwrap_or_default().to_owned(),
         };

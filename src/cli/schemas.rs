@@ -12,6 +12,7 @@ use serde_json::Value;
 use super::client::run_client;
 use super::registry_access::RegistryAccessArgs;
 use super::schema_changes::{CompatibilityArgs, DeleteSchemaArgs, with_imports};
+use super::streaming::warn;
 use super::{print_error, print_line, read_text, refuse};
 use ottla_tools::remote_registry::{DraftReference, RemoteFailure, RemoteRegistry, SchemaDraft};
 
@@ -232,7 +233,11 @@ impl DraftArgs {
             return Err(format!("{} is empty", self.file.display()));
         }
         let (text, references) = (text.replace("\r\n", "\n"), self.references.clone());
-        Ok(SchemaDraft { schema_type, text, references, normalize: self.normalize })
+        let draft = SchemaDraft { schema_type, text, references, normalize: self.normalize };
+        for warning in draft.warnings() {
+            warn(&format!("{}: {warning}", self.file.display()));
+        }
+        Ok(draft)
     }
 }
 

@@ -7,9 +7,9 @@ use std::collections::BTreeMap;
 use clap::{ArgGroup, Args, value_parser};
 use serde_json::{Value, json};
 
-use super::configs::{alter_with_warnings, configs_of, key_and_value};
+use super::configs::{configs_of, key_and_value};
 use super::grammar::TopicListArgs;
-use super::output::{confirm, print_json, print_table};
+use super::output::{confirm, confirm_warnings, preview, print_json, print_table, print_warnings};
 use super::print_line;
 use super::streaming::warn;
 use super::topic_verbs::find_all;
@@ -20,6 +20,7 @@ use ottla_client::{
     TopicInterest, TopicPlan, Visible,
 };
 use ottla_config::queues::DELAY_TARGET;
+use ottla_tools::change_warnings::PlannedChange;
 use ottla_tools::delay_routes::set_paused;
 use ottla_tools::groups::log_ends;
 use ottla_tools::records::{LogPosition, RangePlan, RangeStart};
@@ -45,9 +46,16 @@ pub(super) struct CreateTopicsArgs {
     /// Succeed without changes if a topic already exists.
     #[arg(long)]
     if_not_exists: bool,
+
+    /// Do not ask for confirmation after a warning.
+    #[arg(long, short = 'y')]
+    yes: bool,
 }
 
 /// Add partitions to topics, or change their settings.
+///
+/// If the change deletes records at once, or breaks a delay topic or a dead-letter topic, the command prints a warning.
+/// On a terminal, it also asks for confirmation.
 #[derive(Args)]
 #[command(group = ArgGroup::new("change").required(true).multiple(true))]
 pub(super) struct AlterTopicsArgs {
@@ -67,6 +75,10 @@ pub(super) struct AlterTopicsArgs {
     /// Remove a topic-level override, so that the broker's default applies; can be repeated.
     #[arg(long, value_name = "KEY", group = "change")]
     delete_config: Vec<String>,
+
+    /// Do not ask for confirmation after a warning.
+    #[arg(long, short = 'y')]
+    yes: bool,
 }
 
 /// Delete topics and all their records.
@@ -116,10 +128,17 @@ pub(super) struct TopicChange<'a> {
 
 impl TopicChange<'_> {
     pub(super) async fn create(&self, args: &CreateTopicsArgs) -> Result<(), String> {
-        for name in args.topics.names() {
-            let (partitions, replicas, settings) = (args.partitions, args.replication_factor, args.settings.clone());
-            let plan = TopicPlan { name: name.to_owned(), partitions, replicas, settings, assignment: Vec::new() };
-            let (sentence, is_created) = match self.client.create_topic(&plan).await {
+        let plans = Vec::from_iter(args.topics.names().into_iter().map(|name| TopicPlan {
+            name: name.to_owned(),
+            partitions: args.partitions,
+            replicas: args.replication_factor,
+            settings: args.settings.clone(),
+            assignment: Vec::new(),
+        }));
+        self.confirm_creation(&plans, args.yes).await?;
+        for plan in &plans {
+            let name = &plan.name;
+            let (sentence, is_created) = match self.client.create_topic(plan).await {
                 Ok(()) => (format!("Created topic {name}."), true),
                 Err(error) if error.code() != ErrorCode::TopicAlreadyExists => {
                     return Err(failure("create", name, error));
@@ -132,15 +151,39 @@ impl TopicChange<'_> {
         Ok(())
     }
 
+    async fn confirm_creation(&self, plans: &[TopicPlan], yes: bool) -> Result<(), String> {
+        let planned = Vec::from_iter(plans.iter().cloned().map(PlannedChange::CreateTopic));
+        let warnings = preview(self.client, &planned).await;
+        if warnings.is_empty() {
+            return Ok(());
+        }
+        // The user is not asked about a topic that the broker would reject.
+        for plan in plans {
+            match self.client.propose_topic(plan, true).await {
+                Err(error) if error.code() != ErrorCode::TopicAlreadyExists => {
+                    return Err(failure("create", &plan.name, error));
+                }
+                _ => {}
+            }
+        }
+        confirm_warnings(&warnings, yes)
+    }
+
     pub(super) async fn alter(&self, args: &AlterTopicsArgs) -> Result<(), String> {
         let set =
             args.settings.iter().map(|(key, value)| ConfigChange { name: key.clone(), value: Some(value.clone()) });
         let deleted = args.delete_config.iter().map(|key| ConfigChange { name: key.clone(), value: None });
         let changes = Vec::from_iter(set.chain(deleted));
         let topics = find_all(self.client, &args.topics).await?;
+        let mut planned = Vec::new();
         for topic in &topics {
             self.validate(topic, args, &changes).await?;
+            planned.push(PlannedChange::AlterConfigs(ConfigResource::Topic(topic.name.clone()), changes.clone()));
+            if let Some(total) = args.partitions.filter(|total| *total as usize > topic.partitions.len()) {
+                planned.push(PlannedChange::AddPartitions { topic: topic.name.clone(), total });
+            }
         }
+        confirm_warnings(&preview(self.client, &planned).await, args.yes)?;
         for TopicDescription { name, partitions, .. } in &topics {
             let total = args.partitions.unwrap_or(partitions.len() as i32);
             if total as usize > partitions.len() {
@@ -152,7 +195,7 @@ impl TopicChange<'_> {
             }
             if !changes.is_empty() {
                 let resource = ConfigResource::Topic(name.clone());
-                alter_with_warnings(self.client, &resource, &changes).await.map_err(|it| failure("alter", name, it))?;
+                self.client.alter_configs(&resource, &changes, false).await.map_err(|it| failure("alter", name, it))?;
             }
             let keys = Vec::from_iter(changes.iter().map(|change| &change.name));
             self.report(&format!("Altered topic {name}."), &json!({"topic": name, "partitions": total, "keys": keys}));
@@ -209,6 +252,8 @@ impl TopicChange<'_> {
         let listed = topics.iter().map(|it| format!("{} ({})", it.name, counted(it.partitions.len(), "partition")));
         let (listed, cluster) = (Vec::from_iter(listed).join(", "), &self.cluster);
         let (noun, whose) = if topics.len() == 1 { ("topic", "its") } else { ("topics", "their") };
+        let planned = Vec::from_iter(topics.iter().map(|topic| PlannedChange::DeleteTopic(topic.name.clone())));
+        print_warnings(&preview(self.client, &planned).await);
         confirm(&format!("Delete {noun} {listed} and all {whose} records from {cluster}?"), args.yes)?;
         for TopicDescription { name, .. } in &topics {
             let deleted = self.client.delete_topics(std::slice::from_ref(name)).await;

@@ -6,10 +6,12 @@ use std::time::Duration;
 use clap::Args;
 
 use super::client::{ClientArgs, KAFKAS_WAIT, run_client, run_command};
+use super::output::{preview, print_warnings};
 use super::topic_verbs::TopicVerb;
 use super::{print_error, print_line, refuse};
 use ottla_base::env::Env;
 use ottla_client::{Connector, TopicPlan};
+use ottla_tools::change_warnings::PlannedChange;
 use ottla_tools::kafka_tools::{DescribeFilter, Entry, api_versions};
 
 /// List, create, describe, alter and delete topics, and delete records.
@@ -159,7 +161,9 @@ impl KafkaTopicFlags {
         let plan = self.plan()?;
         let entry = Entry::find(&connector, &bootstrap, KAFKAS_WAIT).await?;
         if self.action.create {
+            let warnings = preview(&entry.client, &[PlannedChange::CreateTopic(plan.clone())]).await;
             let created = entry.create_topic(&plan, self.if_not_exists).await?;
+            print_warnings(&warnings);
             return Ok(if created { format!("Created topic {}.", plan.name) } else { String::new() });
         }
         let without_internal = self.exclude_internal && (self.action.list || self.action.describe);
@@ -176,12 +180,19 @@ impl KafkaTopicFlags {
         if self.action.describe {
             return entry.describe_topics(&topics, self.filter()).await;
         }
+        let planned = topics.iter().cloned().map(|topic| match plan.partitions.filter(|_| self.action.alter) {
+            Some(total) => PlannedChange::AddPartitions { topic, total },
+            None => PlannedChange::DeleteTopic(topic),
+        });
+        let warnings = preview(&entry.client, &Vec::from_iter(planned)).await;
         let done = if self.action.delete {
             entry.delete_topics(&topics).await
         } else {
             entry.add_partitions(&topics, &plan).await
         };
-        done.map(|()| String::new())
+        done?;
+        print_warnings(&warnings);
+        Ok(String::new())
     }
 
     fn plan(&self) -> Result<TopicPlan, String> {

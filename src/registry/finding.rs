@@ -7,6 +7,7 @@ use crate::content::{LATEST, SchemaContent, schema_cost};
 use crate::reads::{find_id, find_version, readable};
 use crate::registering::{SchemaRequest, SentSchema, SubjectView};
 use crate::registry::{Freshness, SchemaRegistry};
+use crate::schema_warnings::SchemaWarnings;
 use crate::state::{RegistryState, Stored};
 use crate::subject::{self, SubjectRights};
 use crate::worker::{LinkedSchema, SchemaWorker};
@@ -125,10 +126,13 @@ impl SchemaRegistry {
     ) -> Result<FoundSchema, WebError> {
         rights.demand(Operation::Write, &subject)?;
         let mut sent = SentSchema::new(SchemaRequest { content, ..SchemaRequest::default() }, rights.clone(), false);
+        let mut warnings = SchemaWarnings::default();
         let decide = move |state: &RegistryState, worker: &mut SchemaWorker| {
             let target = state.aliased(&subject);
             rights.demand(Operation::Write, &target)?;
-            let RegistryDecision { records, answer } = sent.register(&SubjectView::new(state, &target), worker)?;
+            let decision = sent.register(&SubjectView::new(state, &target), worker)?;
+            warnings.log(&decision);
+            let RegistryDecision { records, answer } = decision;
             Ok(RegistryDecision { records, answer: FoundSchema::of(state, &answer)? })
         };
         self.write_if_new(decide).await

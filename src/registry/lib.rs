@@ -37,6 +37,7 @@ mod record_names;
 mod registering;
 mod registry;
 mod routes;
+mod schema_warnings;
 mod scope;
 mod snapshot;
 mod state;

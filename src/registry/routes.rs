@@ -15,6 +15,7 @@ use crate::entry::SchemaEntry;
 use crate::registering::{self, SentSchema, SubjectView};
 use crate::registry::Freshness::{self, Any, Needed, Preferred};
 use crate::registry::SchemaRegistry;
+use crate::schema_warnings::SchemaWarnings;
 use crate::state::RegistryState;
 use crate::subject::{self, ANY_CONTEXT, SubjectRights};
 use crate::worker::SchemaWorker;
@@ -242,13 +243,15 @@ pub(crate) fn is_allowed(method: &str, path: &[&str], rights: SubjectRights) -> 
 /// Decides a registration, and makes its answer.
 fn registration(call: RegistryCall) -> impl crate::writer::Decide<Vec<u8>> {
     let mut sent = None;
+    let mut warnings = SchemaWarnings::default();
     move |state: &RegistryState, worker: &mut SchemaWorker| {
         let sent = match &mut sent {
             Some(sent) => sent,
             none => none.insert(SentSchema::of(&call)?),
         };
-        let RegistryDecision { records, answer } =
-            sent.register(&SubjectView::new(state, &call.target(state)?), worker)?;
+        let decision = sent.register(&SubjectView::new(state, &call.target(state)?), worker)?;
+        warnings.log(&decision);
+        let RegistryDecision { records, answer } = decision;
         let mut entry = SchemaEntry::asked(&call, state, worker, &answer)?;
         (entry.subject, entry.ts, entry.deleted) = (None, None, None);
         Ok(RegistryDecision { records, answer: json(&entry) })

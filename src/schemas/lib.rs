@@ -25,6 +25,7 @@ mod parsed;
 mod protobuf;
 mod terms;
 
+pub use avro::ignored_decimals;
 pub use budget::{STACK_BYTES, WorkBudget};
 pub use framing::{Framed, SchemaRef};
 pub use parsed::{ParsedSchema, RecordCodec};

@@ -1,13 +1,23 @@
 //! Which delay topics deliver to which topics, and pausing them.
 
+use std::collections::{BTreeMap, BTreeSet};
+
+use kafka_protocol::messages::DescribeConfigsRequest;
+use kafka_protocol::messages::describe_configs_request::DescribeConfigsResource;
+
 use crate::access::becomes_visible;
 use ottla_admin::delays::{DelaySourcesInquiry, sources_among};
 use ottla_base::error::ErrorCode;
 use ottla_client::facts::delay_overview;
-use ottla_client::{ClientError, ConfigChange, ConfigResource, Destination, KafkaClient};
+use ottla_client::{ClientError, ConfigChange, ConfigResource, Destination, KafkaClient, Refusal, text};
 use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET};
+use ottla_security::acl::Operation;
 
 const TOPICS_PER_REQUEST: usize = 500;
+/// For more targets, reading the settings of all topics takes fewer requests.
+const SOURCE_REQUESTS_MAX: usize = 16;
+/// The resource type of a topic in DescribeConfigs.
+const TOPIC_RESOURCE: i8 = 2;
 
 /// Pauses or resumes the delivery from `topic`. Returns false if a leader does not confirm it within a few seconds.
 pub async fn set_paused(client: &KafkaClient, topic: &str, is_paused: bool) -> Result<bool, ClientError> {
@@ -27,12 +37,51 @@ pub(crate) async fn delay_routes(
 ) -> Result<Vec<(String, String)>, ClientError> {
     let mut routes = Vec::new();
     for topics in topics.chunks(TOPICS_PER_REQUEST) {
-        routes.extend(client.describe_topic_configs(topics).await?.into_iter().filter_map(|(topic, settings)| {
-            let target = settings.into_iter().find(|it| it.effective.name == DELAY_TARGET)?.effective.value?;
-            Some((topic, target.trim().to_owned())).filter(|(_, target)| !target.is_empty())
-        }));
+        let resources = topics.iter().map(|topic| {
+            let resource = DescribeConfigsResource::default().with_resource_type(TOPIC_RESOURCE);
+            resource.with_resource_name(text(topic)).with_configuration_keys(Some(vec![text(DELAY_TARGET)]))
+        });
+        let request = DescribeConfigsRequest::default().with_resources(resources.collect());
+        let hidden = [ErrorCode::UnknownTopicOrPartition.code(), ErrorCode::TopicAuthorizationFailed.code()];
+        let described = client.call(Destination::Any, 1..=4, &request, |response| {
+            for result in response.results.iter().filter(|result| !hidden.contains(&result.error_code)) {
+                Refusal::check_with(result.error_code, &result.resource_name, result.error_message.as_ref())?;
+            }
+            Ok(response.results)
+        });
+        for result in described.await? {
+            let setting = result.configs.iter().find(|config| config.name.as_str() == DELAY_TARGET);
+            let target = setting.and_then(|it| it.value.as_deref()).map(str::trim).filter(|it| !it.is_empty());
+            routes.extend(target.map(|target| (result.resource_name.to_string(), target.to_owned())));
+        }
     }
+    routes.sort();
     Ok(routes)
+}
+
+/// The delay topics that are among `topics` or deliver to one of them, with their targets, as far as the client may
+/// describe their settings.
+pub(crate) async fn routes_involving(
+    client: &KafkaClient,
+    topics: &BTreeSet<String>,
+) -> Result<BTreeMap<String, String>, ClientError> {
+    if topics.is_empty() {
+        return Ok(BTreeMap::new());
+    }
+    let mut candidates = Vec::new();
+    if topics.len() <= SOURCE_REQUESTS_MAX && client.may_on_cluster(Operation::Describe).await? {
+        for topic in topics {
+            candidates.extend(client.ask(Destination::Any, &DelaySourcesInquiry { target: topic.clone() }).await?);
+        }
+        candidates.extend(topics.iter().cloned());
+    } else {
+        // A request for the other topics would be logged as denied.
+        let mut all = client.describe_topics(None, true).await?;
+        all.retain(|topic| topic.operations.contains(&Operation::DescribeConfigs));
+        candidates.extend(all.into_iter().map(|topic| topic.name));
+    }
+    let routes = delay_routes(client, &candidates).await?.into_iter();
+    Ok(routes.filter(|(source, target)| topics.contains(source) || topics.contains(target)).collect())
 }
 
 /// The delay topics whose records reach `target`, directly or through other delay topics. The direct ones come first.

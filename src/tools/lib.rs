@@ -3,6 +3,8 @@
 //!
 //! * [`access`]: users, roles and ACLs.
 //! * [`balancing`]: draining and removing brokers, and balancing replicas.
+//! * [`change_warnings`]: previewing changes that delete records or name an unusable topic.
+//! * [`demo`]: the shop of `ottla dev --demo`.
 //! * [`doctor`]: probing a broker's APIs and behaviour.
 //! * [`groups`]: describing groups, resetting their offsets and deleting them.
 //! * [`kafka_tools`]: the subset of Kafka's tools that health checks and startup scripts use.
@@ -23,7 +25,9 @@
 
 pub mod access;
 pub mod balancing;
+pub mod change_warnings;
 pub mod delay_routes;
+pub mod demo;
 pub mod doctor;
 pub mod groups;
 pub mod kafka_tools;

@@ -11,6 +11,10 @@ use ottla_peer::web::{self, Method, WebRequest};
 use ottla_security::Secret;
 use ottla_security::web_access::WebAccess;
 
+/// The remedy wherever a command finds no registry.
+pub const ENABLE_REGISTRY: &str = "Ottla's built-in registry is disabled by default. To enable it, start the broker with \
+    `--override ottla.registry.listener=localhost:8081`, or use `ottla dev`";
+
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 const SUBJECT_NOT_FOUND: u64 = 40401;
 
@@ -50,6 +54,13 @@ pub struct RemoteFailure {
     /// The `error_code` of the answer, else its status.
     pub code: u64,
     pub message: String,
+}
+
+impl SchemaDraft {
+    /// What a registry accepts in this schema, but is probably a mistake.
+    pub fn warnings(&self) -> Vec<String> {
+        if self.schema_type == "AVRO" { ottla_schemas::ignored_decimals(&self.text) } else { Vec::new() }
+    }
 }
 
 impl RemoteFailure {
@@ -224,7 +235,7 @@ impl RemoteRegistry {
     async fn ask_as(&self, method: Option<Method>, path: &str, body: Option<&str>) -> Result<Value, RemoteFailure> {
         let (url, is_change) = (format!("{}{path}", self.url), method.is_some());
         let request = WebRequest { url: &url, authorization: self.authorization.as_ref(), form: body };
-        let unanswered = |why| RemoteFailure { status: 0, code: 0, message: format!("{}: {why}", self.url) };
+        let unanswered = |why: String| RemoteFailure { status: 0, code: 0, message: self.no_response(&why) };
         let (status, body) = web::send_json_as(&self.env, &self.access, method, &request).await.map_err(unanswered)?;
         let json: Value = serde_json::from_slice(&body).unwrap_or_default();
         if status == 200 && (json.is_object() || json.is_array() || is_change && !json.is_null()) {
@@ -236,6 +247,14 @@ impl RemoteRegistry {
             None => format!("{}: the response (HTTP status {status}) is not from a schema registry", self.url),
         };
         Err(RemoteFailure { status, code, message })
+    }
+
+    /// The HTTP client reports the operating system's error only as text.
+    fn no_response(&self, why: &str) -> String {
+        if why.contains("Connection refused") && !why.contains("proxy") {
+            return format!("no schema registry is listening at {}. {ENABLE_REGISTRY}", self.url);
+        }
+        format!("{}: {why}", self.url)
     }
 }
 

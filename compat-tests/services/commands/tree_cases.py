@@ -156,3 +156,18 @@ def test_clients_share_their_flags_and_verbs(site: Site) -> None:
         for parent in {name.split()[0] for name in names if name.split()[-1] in verbs}:
             helps = {_run(site, [parent, verb, "-h"]) for verb in verbs}
             assert [code for code, _, _ in helps] == [0], (parent, verbs)
+
+
+def test_help_starts_with_the_first_commands() -> None:
+    program = os.environ["OTTLA_BIN"]
+    completed = subprocess.check_output([program, "completion", "fish"], text=True)
+    known = set(re.findall(r'needs_command" -f -a "([\w-]+)"', completed)) - {"help"}
+    for flag in ("-h", "--help"):
+        text = subprocess.check_output([program, flag], text=True)
+        groups = re.findall(r"(?m)^(Commands.*):\n((?: .*\n)+)", text)
+        listed = [name for _, lines in groups for name in re.findall(r"(?m)^ {2}([a-z-]+)", lines)]
+        assert listed[:5] == ["dev", "start", "topics", "produce", "consume"]
+        assert any(line.startswith("  ottla dev --demo") for line in text.splitlines()[:20])
+        assert len(listed) > 60 and sorted(listed) == sorted(known)
+        assert "Commands for other tasks" not in text, "add the new command to GROUPS in src/cli/help.rs"
+    assert "KAFKA_CFG_*" in text

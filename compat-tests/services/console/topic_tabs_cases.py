@@ -97,7 +97,7 @@ def test_units_and_the_preview_of_shorter_retention() -> None:
     write("retained", ({"key": "k", "value": "x" * 1000, "timestamp": now_ms - days * DAY_MS} for days in (5, 4, 1, 0)))
     with Tab() as tab:
         _save(tab, "retention.ms", "3")
-        tab.shows("has not been saved", "Records older than 3 ms will be deleted", "4 of 4 offsets")
+        tab.shows("has not been saved", "Records older than 3 ms will be deleted", "4 of 4 records")
         leave(tab, "Cancel")
         assert _setting("retained", "retention.ms") == str(7 * DAY_MS)
         _save(tab, "retention.bytes", "1 KiB")
@@ -105,7 +105,7 @@ def test_units_and_the_preview_of_shorter_retention() -> None:
         _save(tab, "cleanup.policy", "compact,delete")
         tab.shows("Compaction will delete")
         _save(tab, "retention.ms", "3 d")
-        tab.shows("2 of 4 offsets", "7 d (604800000)", "3 d (259200000)")
+        tab.shows("2 of 4 records", "7 d (604800000)", "3 d (259200000)")
         tab.audit("retention-preview")
         leave(tab, "Shorten retention")
         tab.shows("Updated retention.ms", "259200000")

@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 
 use super::{ConfigEntity, ConfigEntityType};
 use crate::cli::configs::{configs_of, quota_change};
+use crate::cli::output::{preview, print_warnings};
 use crate::cli::print_line;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{check_topic_name, java_string_hash};
@@ -14,6 +15,7 @@ use ottla_client::{
 };
 use ottla_security::Secret;
 use ottla_security::scram::{ITERATIONS_MIN, ScramMechanism};
+use ottla_tools::change_warnings::PlannedChange;
 
 const TOPICS_A_REQUEST: usize = 1000;
 
@@ -58,7 +60,9 @@ pub(super) async fn alter(client: &KafkaClient, entity: &ConfigEntity, changes: 
         let resource = kind.resource(name)?;
         // The change of a topic or broker that is not there would be retried for a minute.
         configs_of(client, &resource).await?;
+        let warnings = preview(client, &[PlannedChange::AlterConfigs(resource.clone(), changes.to_vec())]).await;
         client.alter_configs(&resource, changes, false).await?;
+        print_warnings(&warnings);
     } else if kind == ConfigEntityType::Users && entity.len() == 1 && !name.is_empty() && changes.iter().any(is_scram) {
         let changes = changes.iter().map(|change| credential_change(name, change));
         client.alter_users(&changes.collect::<Result<Vec<_>, _>>()?).await?;

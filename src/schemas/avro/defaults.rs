@@ -6,6 +6,10 @@ use crate::budget::WorkBudget;
 use crate::json::{Json, java_double, java_order, write_string};
 use crate::terms::SchemaError;
 
+/// The attributes that take precedence over a logical type.
+pub(super) const JAVA_CLASS_KEYS: [&str; 4] =
+    ["avro.java.string", "java-class", "java-key-class", "java-element-class"];
+
 /// How Java spells the numbers that JSON lacks. It writes them as strings.
 pub(super) const NOT_FINITE: [&str; 3] = ["NaN", "Infinity", "-Infinity"];
 
@@ -93,13 +97,13 @@ pub(super) fn normalized(types: &AvroTypes, id: AvroId, value: &Json) -> Option<
 pub(super) fn logical_keys(node: &AvroNode) -> &'static [&'static str] {
     let get = |key: &str| node.attributes.iter().find(|(name, _)| name == key).map(|(_, value)| value);
     let is_text = |key| get(key).is_some_and(|value| value.as_str().is_some());
-    if ["avro.java.string", "java-class", "java-key-class", "java-element-class"].into_iter().any(is_text) {
+    if JAVA_CLASS_KEYS.into_iter().any(is_text) {
         return &[];
     }
     let name = get("logicalType").and_then(Json::as_str).unwrap_or_default();
     let digits_max = match (name, &node.kind) {
         ("decimal", AvroKind::Bytes) => i64::from(i32::MAX),
-        ("decimal", AvroKind::Fixed(size)) => (std::f64::consts::LOG10_2 * (8.0 * *size as f64 - 1.0)) as i64,
+        ("decimal", AvroKind::Fixed(size)) => fixed_digits_max(*size),
         ("uuid", AvroKind::String | AvroKind::Fixed(16))
         | ("duration", AvroKind::Fixed(12))
         | ("big-decimal", AvroKind::Bytes)
@@ -120,6 +124,11 @@ pub(super) fn logical_keys(node: &AvroNode) -> &'static [&'static str] {
         }
         _ => &[],
     }
+}
+
+/// The highest precision of a decimal in a fixed type of this size.
+pub(super) fn fixed_digits_max(size: usize) -> i64 {
+    (std::f64::consts::LOG10_2 * (8.0 * size as f64 - 1.0)) as i64
 }
 
 /// Appends a value as Java writes it.

@@ -6,6 +6,7 @@ mod decoder;
 mod defaults;
 mod encoder;
 mod example;
+mod ignored_decimals;
 mod logical;
 mod parser;
 mod printer;
@@ -17,6 +18,8 @@ mod tests;
 mod types;
 
 use std::sync::Arc;
+
+pub use ignored_decimals::ignored_decimals;
 
 use encoder::AvroEncoder;
 use logical::AvroLogical;

@@ -16,7 +16,7 @@ const CONTROLLERS: i8 = 2;
 
 /// A broker that answers.
 pub struct Entry {
-    pub(super) client: KafkaClient,
+    pub client: KafkaClient,
 }
 
 impl Entry {

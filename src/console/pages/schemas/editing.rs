@@ -152,7 +152,10 @@ async fn preview(visit: &Visit, subject: &EditedSubject, draft: ShownVersion) ->
     };
     let findings = verdict.messages.iter().filter_map(|message| readable(message)).take(FINDINGS_SHOWN_MAX);
     let findings = html! { @if !verdict.is_compatible { ul { @for it in findings { li.prose { (name(&it)) } } } } };
-    let Some(latest) = &subject.latest else { return Ok(banner(tone, &sentence, findings)) };
+    let checked = draft.clone();
+    let warnings = registry.work(move |_| checked.warnings_banner()).await;
+    let verdict = html! { (banner(tone, &sentence, findings)) (warnings) };
+    let Some(latest) = &subject.latest else { return Ok(verdict) };
     let (old, deadline) = (latest.compared(), visit.state.env.now() + DIFFERENCE_TIMEOUT);
     let compare = move || {
         let new = draft.compared();
@@ -161,7 +164,7 @@ async fn preview(visit: &Visit, subject: &EditedSubject, draft: ShownVersion) ->
     };
     let changes = registry.work(move |_| compare()).await.unwrap_or_else(|| html! { p.muted { "No differences." } });
     let title = format!("Changes from version {}", latest.version);
-    Ok(html! { (banner(tone, &sentence, findings)) (card(&title, changes)) })
+    Ok(html! { (verdict) (card(&title, changes)) })
 }
 
 /// Findings have Confluent's form, `{errorType:'x', description:'y'}`, and are followed by their context.

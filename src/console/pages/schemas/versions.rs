@@ -1,14 +1,17 @@
 //! What the pages of schemas share: a subject's versions and compatibility level, as the registry reports them.
 
+use maud::{Markup, html};
 use serde::{Deserialize, Serialize};
 
+use crate::kit::parts::{Tone, banner, name};
 use crate::kit::{ConsolePage, Link, PageFailure, PageOutcome, Visit};
 use ottla_base::ids::WallMillis;
 use ottla_registry::RegistrySnapshot;
+use ottla_schemas::{SchemaType, ignored_decimals};
 use ottla_tools::records::json_text::indented;
 
 /// A version, as the registry answers it.
-#[derive(Deserialize)]
+#[derive(Clone, Deserialize)]
 #[serde(rename_all = "camelCase")]
 pub(super) struct ShownVersion {
     pub version: i32,
@@ -20,7 +23,7 @@ pub(super) struct ShownVersion {
     pub ts: WallMillis,
 }
 
-#[derive(Deserialize, Serialize)]
+#[derive(Clone, Deserialize, Serialize)]
 pub(super) struct ShownReference {
     pub name: String,
     pub subject: String,
@@ -30,6 +33,14 @@ pub(super) struct ShownReference {
 impl ShownVersion {
     pub(super) fn formatted(&self) -> String {
         indented(&self.schema).unwrap_or_else(|| self.schema.clone())
+    }
+
+    /// Nothing unless the schema has a probable mistake. Parses the schema, so call it off the runtime's threads.
+    pub(super) fn warnings_banner(&self) -> Markup {
+        let is_avro = self.schema_type == SchemaType::Avro.name();
+        let warnings = if is_avro { ignored_decimals(&self.schema) } else { Vec::new() };
+        let details = html! { ul { @for warning in &warnings { li.prose { (name(warning)) } } } };
+        html! { @if !warnings.is_empty() { (banner(Tone::Warn, "This schema has a decimal without effect", details)) } }
     }
 
     /// With a line for each reference, because a version may differ in nothing else.

@@ -86,6 +86,7 @@ pub(super) async fn subject(visit: Visit) -> PageOutcome {
             @if may_delete { a.button.danger href=(deletion) { "Delete" } }
         };
         let body = html! {
+            (shown.warnings_banner())
             div.columns.ragged {
                 (card(&format!("Version {}", shown.version), text))
                 div.stack {

@@ -5,11 +5,13 @@ use std::collections::BTreeMap;
 use maud::html;
 
 use super::shared::{action_page, named_topic, partitions_of, until_seen};
+use super::warnings::{confirm_button, preview_field, unconfirmed, warnings_banner};
 use crate::kit::forms::field;
 use crate::kit::parts::{Tone, banner};
 use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
 use ottla_base::phrases::counted;
 use ottla_client::{NewPartitions, RetryPolicy, TopicDescription, TopicPlan};
+use ottla_tools::change_warnings::{ChangeWarning, PlannedChange};
 use ottla_tools::quantities::setting_value;
 
 const DEFAULT: &str = "Cluster default";
@@ -30,52 +32,63 @@ const RETENTIONS_MS: [(&str, &str); 7] = [
 ];
 
 pub(super) async fn new_topic(visit: Visit) -> PageOutcome {
-    topic_form(&visit).show()
+    topic_form(&visit, &[]).show()
 }
 
 pub(super) async fn create_topic(visit: Visit) -> PageOutcome {
-    let created = async {
-        let plan = plan(&visit)?;
-        // A second attempt would be refused because the first was made.
-        visit.client().with_retries(RetryPolicy::NEVER).create_topic(&plan).await?;
-        Ok(plan.name)
+    let plan = match plan(&visit) {
+        Ok(plan) => plan,
+        Err(failure) => return topic_form(&visit, &[]).failed(&failure).show(),
     };
-    let topic = match created.await {
-        Ok(topic) => topic,
-        Err(failure) => return topic_form(&visit).failed(&failure).show(),
-    };
+    let warnings = unconfirmed(&visit, PlannedChange::CreateTopic(plan.clone())).await;
+    // A second attempt would be refused because the first was made.
+    let client = visit.client().with_retries(RetryPolicy::NEVER);
+    if let Err(error) = client.propose_topic(&plan, !warnings.is_empty()).await {
+        return topic_form(&visit, &[]).failed(&error.into()).show();
+    }
+    if !warnings.is_empty() {
+        return topic_form(&visit, &warnings).show();
+    }
+    let topic = plan.name;
     until_seen(&visit, || async { Ok(partitions_of(&visit, &topic).await? > 0) }).await;
     PageAnswer::done(visit.topic_link(&topic), format!("Created topic {topic}"))
 }
 
 pub(super) async fn new_partitions(visit: Visit) -> PageOutcome {
-    partitions_form(&visit, &named_topic(&visit).await?).show()
+    partitions_form(&visit, &named_topic(&visit).await?, &[]).show()
 }
 
 pub(super) async fn add_partitions(visit: Visit) -> PageOutcome {
     let topic = named_topic(&visit).await?;
-    let added = async {
-        let total: i32 = visit.number("total", "Total partitions")?.unwrap_or_default();
-        let new = NewPartitions { topic: topic.name.clone(), total, assignment: None };
-        visit.client().with_retries(RetryPolicy::NEVER).create_partitions(&[new]).await?;
-        Ok(total.unsigned_abs() as usize)
+    let total: i32 = match visit.number("total", "Total partitions") {
+        Ok(total) => total.unwrap_or_default(),
+        Err(failure) => return partitions_form(&visit, &topic, &[]).failed(&failure).show(),
     };
-    let total = match added.await {
-        Ok(total) => total,
-        Err(failure) => return partitions_form(&visit, &topic).failed(&failure).show(),
-    };
+    if usize::try_from(total).is_ok_and(|total| total > topic.partitions.len()) {
+        let warnings = unconfirmed(&visit, PlannedChange::AddPartitions { topic: topic.name.clone(), total }).await;
+        if !warnings.is_empty() {
+            return partitions_form(&visit, &topic, &warnings).show();
+        }
+    }
+    let new = NewPartitions { topic: topic.name.clone(), total, assignment: None };
+    if let Err(error) = visit.client().with_retries(RetryPolicy::NEVER).create_partitions(&[new]).await {
+        return partitions_form(&visit, &topic, &[]).failed(&error.into()).show();
+    }
+    let total = total.unsigned_abs() as usize;
     until_seen(&visit, || async { Ok(partitions_of(&visit, &topic.name).await? >= total) }).await;
     PageAnswer::done(visit.topic_link(&topic.name), format!("The topic now has {}", counted(total, "partition")))
 }
 
-fn topic_form(visit: &Visit) -> ConsolePage {
+fn topic_form(visit: &Visit, warnings: &[ChangeWarning]) -> ConsolePage {
     let name = field(visit, "name", "Name").hint("Letters, digits, dots, hyphens and underscores.");
     let partitions = field(visit, "partitions", "Partitions")
         .hint("A consumer group can have at most one active consumer per partition.");
     let replicas = field(visit, "replicas", "Replication factor").hint("Cannot exceed the number of brokers.");
     let more = field(visit, "settings", "Additional settings").hint("One KEY=VALUE per line.");
     ConsolePage::new(MenuEntry::TOPICS, "Create topic").body(html! {
+        (warnings_banner("The topic has not been created yet", warnings))
         section.card { div.padded { form.stack method="post" action=(visit.link(&["new-topic"])) {
+            (preview_field())
             (name.required().text())
             div.row { (partitions.placeholder(DEFAULT).number()) (replicas.placeholder(DEFAULT).number()) }
             div.row {
@@ -83,7 +96,11 @@ fn topic_form(visit: &Visit) -> ConsolePage {
                 (field(visit, "retention", "Retention time").select(RETENTIONS_MS))
             }
             (more.placeholder("max.message.bytes=2 MiB").area(3))
-            div.row { button.primary { "Create topic" } a.button href=(visit.link(&["topics"])) { "Cancel" } }
+            div.row {
+                button.primary { "Create topic" }
+                (confirm_button(warnings, "Create anyway"))
+                a.button href=(visit.link(&["topics"])) { "Cancel" }
+            }
         } } }
     })
 }
@@ -108,18 +125,21 @@ fn plan(visit: &Visit) -> Result<TopicPlan, PageFailure> {
     })
 }
 
-fn partitions_form(visit: &Visit, topic: &TopicDescription) -> ConsolePage {
+fn partitions_form(visit: &Visit, topic: &TopicDescription, warnings: &[ChangeWarning]) -> ConsolePage {
     let next = (topic.partitions.len() + 1).to_string();
     let effect = "Most keys will map to a different partition, but existing records stay where they are. As a result, \
         consumers may read a key's new records before its older ones.";
     action_page(visit, &topic.name, "Add partitions")
         .summary(html! { "The topic has " (counted(topic.partitions.len(), "partition")) "." })
         .body(html! {
+            (warnings_banner("No partitions have been added yet", warnings))
             (banner(Tone::Warn, "The partition count cannot be reduced later", html! { p { (effect) } }))
             section.card { div.padded { form.stack method="post" action=(visit.here()) {
+                (preview_field())
                 (field(visit, "total", "Total partitions").initial(&next).required().number())
                 div.row {
                     button.primary { "Add partitions" }
+                    (confirm_button(warnings, "Add anyway"))
                     a.button href=(visit.topic_link(&topic.name)) { "Cancel" }
                 }
             } } }

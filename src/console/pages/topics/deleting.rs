@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use maud::{Markup, html};
 
 use super::shared::{action_page, missing_loads, named_topic, partitions_of, until_seen};
+use super::warnings::warnings_banner;
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, card, name, silent_nodes, stat};
 use crate::kit::{ConsolePage, Listing, PageAnswer, PageFailure, PageOutcome, Visit};
@@ -15,6 +16,7 @@ use ottla_base::error::ErrorCode;
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{byte_size, counted, grouped};
 use ottla_client::{EARLIEST, LATEST, PartitionName, RetryPolicy, TopicDescription, Visible};
+use ottla_tools::change_warnings::{PlannedChange, change_warnings};
 
 /// What a deletion does to one partition: `start < new_start ≤ end`.
 struct PlannedCut {
@@ -148,6 +150,7 @@ async fn topic_deletion_page(visit: &Visit, topic: &TopicDescription) -> Console
     let loads = visit.client().partition_loads(&topic.name).await;
     let tier = visit.client().tier_overview(Some(&topic.name)).await.unwrap_or_default();
     let readers = readers(visit, &topic.name).await;
+    let warnings = change_warnings(&visit.client(), &[PlannedChange::DeleteTopic(topic.name.clone())]).await;
     let hint = format!("Type {} to confirm.", topic.name);
     let is_written = loads.as_ref().is_ok_and(|loads| loads.total.records_in_per_s > 0.0);
     let body = html! {
@@ -156,6 +159,7 @@ async fn topic_deletion_page(visit: &Visit, topic: &TopicDescription) -> Console
             @if is_written { p { "Producers are still writing to this topic and may recreate it after you delete \
                 it." } }
         }))
+        (warnings_banner("Other settings name this topic", &warnings))
         (missing_loads(loads.as_ref().map(|loads| &loads.silent[..])))
         div.stats {
             (stat("Partitions", grouped(topic.partitions.len() as u64), ""))

@@ -7,13 +7,14 @@ use futures_util::future::join3;
 use maud::{Markup, html};
 
 use super::shared::{byte_rate, health_badge, may, missing_loads};
-use crate::kit::parts::{command, empty, name, none};
+use crate::kit::parts::{Tone, badge, command, empty, name, none};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageOutcome, Visit};
 use crate::pages::tier_parts::badges;
 use ottla_admin::tier::{TierMode, TopicTierFacts};
 use ottla_base::phrases::{byte_size, counted, grouped};
 use ottla_client::facts::{TopicLoad, TopicLoads};
 use ottla_client::{ReplicationHealth, TopicDescription};
+use ottla_config::queues::DELAY_TARGET;
 use ottla_security::acl::{CLUSTER_NAME, Operation, ResourceType};
 
 const COUNT_NOTE: &str = "Record counts are calculated as end offset minus start offset. Compacted topics and topics \
@@ -25,6 +26,12 @@ struct TopicListRow<'a> {
     /// `None` unless the leaders of all partitions have reported.
     load: Option<&'a TopicLoad>,
     tier: Option<&'a TopicTierFacts>,
+}
+
+/// What the list shows of a topic's settings.
+struct ListedSettings {
+    cleanup_policy: Option<String>,
+    is_delay_topic: bool,
 }
 
 impl TopicListRow<'_> {
@@ -48,9 +55,9 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
     let switch = visit.here().with("page", "").with("internal", if with_internal { "" } else { "true" });
     let shown: Vec<_> =
         table(&visit, &rows, &BTreeMap::new()).shown(&visit).iter().map(|it| it.topic.name.clone()).collect();
-    let policies = cleanup_policies(&visit, shown).await;
+    let settings = listed_settings(&visit, shown).await;
     let topic_policies = Box::pin(super::policies::section(&visit, None)).await;
-    let table = table(&visit, &rows, &policies)
+    let table = table(&visit, &rows, &settings)
         .tools(html! { @if internal > 0 {
             a.button.quiet.small href=(switch) {
                 (if with_internal { "Hide " } else { "Show " }) (counted(internal, "internal topic"))
@@ -78,17 +85,25 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
 fn table<'a>(
     visit: &'a Visit,
     rows: &'a [TopicListRow<'a>],
-    policies: &'a BTreeMap<String, String>,
+    settings: &'a BTreeMap<String, ListedSettings>,
 ) -> Listing<'a, TopicListRow<'a>> {
     let table = Listing::new("Topics", rows)
         .searched(|row| row.topic.name.clone())
         .column("Name", |row| {
-            html! { a href=(visit.first_tab_link(&row.topic.name)) { (name(&row.topic.name)) } (badges(row.tier)) }
+            html! {
+                a href=(visit.first_tab_link(&row.topic.name)) { (name(&row.topic.name)) }
+                @if settings.get(&row.topic.name).is_some_and(|it| it.is_delay_topic) {
+                    " " (badge(Tone::Plain, "Delay topic"))
+                }
+                (badges(row.tier))
+            }
         })
         .sorted(|a, b| a.topic.name.cmp(&b.topic.name))
         .column("Health", |row| health_badge(row.health))
         .sorted(|a, b| b.health.cmp(&a.health))
-        .column("Cleanup policy", |row| policies.get(&row.topic.name).map_or_else(none, |policy| name(policy)))
+        .column("Cleanup policy", |row| {
+            settings.get(&row.topic.name).and_then(|it| it.cleanup_policy.as_deref()).map_or_else(none, name)
+        })
         .number("Partitions", |row| Some(row.topic.partitions.len() as u64), grouped)
         .number("Replication factor", |row| Some(row.topic.replication_factor() as u64), grouped)
         .number("Records (at most)", |row| Some(row.load?.offsets), grouped)
@@ -106,16 +121,18 @@ fn complete_load<'a>(loads: &'a TopicLoads, topic: &TopicDescription) -> Option<
 }
 
 /// Of those among `topics` whose settings the caller may see. Asking for others would be logged as a denied request.
-async fn cleanup_policies(visit: &Visit, mut topics: Vec<String>) -> BTreeMap<String, String> {
+async fn listed_settings(visit: &Visit, mut topics: Vec<String>) -> BTreeMap<String, ListedSettings> {
     topics.retain(|topic| may(visit, Operation::DescribeConfigs, topic));
     if topics.is_empty() {
         return BTreeMap::new();
     }
     let described = visit.client().describe_topic_configs(&topics).await.unwrap_or_default();
-    let policies = described.into_iter().filter_map(|(topic, configs)| {
-        Some((topic, configs.into_iter().find(|it| it.effective.name == "cleanup.policy")?.effective.value?))
+    let settings = described.into_iter().map(|(topic, configs)| {
+        let value = |key: &str| configs.iter().find(|it| it.effective.name == key)?.effective.value.clone();
+        let is_delay_topic = value(DELAY_TARGET).is_some_and(|target| !target.trim().is_empty());
+        (topic, ListedSettings { cleanup_policy: value("cleanup.policy"), is_delay_topic })
     });
-    policies.collect()
+    settings.collect()
 }
 
 fn summary(rows: &[TopicListRow<'_>]) -> String {

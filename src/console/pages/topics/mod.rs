@@ -7,9 +7,9 @@ mod deleting;
 mod list;
 mod partitions;
 mod policies;
-mod retention;
 mod settings;
 mod shared;
+mod warnings;
 
 use super::PageRoutes;
 

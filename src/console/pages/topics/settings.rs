@@ -4,8 +4,8 @@
 
 use maud::{Markup, html};
 
-use super::retention::RetentionLimits;
 use super::shared::{action_page, may, named_topic, topic_page, until_seen};
+use super::warnings::{preview_field, shortens_retention, unconfirmed, warnings_banner};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, badge, card, command, name, none, properties};
 use crate::kit::{ConsolePage, Listing, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
@@ -14,6 +14,7 @@ use ottla_base::phrases::counted;
 use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, TopicDescription};
 use ottla_config::{Honoured, SettingRow, broker_row, topic_row};
 use ottla_security::acl::Operation;
+use ottla_tools::change_warnings::{ChangeWarning, PlannedChange, inherited_value};
 use ottla_tools::quantities::setting_value;
 
 type RowOfSetting = fn(&str) -> Option<&'static SettingRow>;
@@ -66,28 +67,29 @@ pub(super) async fn of_broker(visit: Visit) -> PageOutcome {
 }
 
 pub(super) async fn one(visit: Visit) -> PageOutcome {
-    let (topic, config, _) = named_setting(&visit).await?;
+    let (topic, config) = named_setting(&visit).await?;
     form(&visit, &topic.name, &config).show()
 }
 
 pub(super) async fn change(visit: Visit) -> PageOutcome {
-    let (topic, config, all) = named_setting(&visit).await?;
+    let (topic, config) = named_setting(&visit).await?;
     let (of, key, client) = (ConfigResource::Topic(topic.name.clone()), &config.effective.name, visit.client());
     let value = match visit.exact("value") {
         _ if visit.flag("reset") => None,
         Some(text) => Some(setting_value(key, text.trim())),
         None => return Err(PageFailure::invalid("A value is required")),
     };
-    let new = value.clone().unwrap_or_else(|| inherited_value(&config));
-    let stricter = RetentionLimits::of(&all, Some((key, &new))).stricter_than(RetentionLimits::of(&all, None));
-    let unconfirmed = stricter.filter(|_| visit.flag("preview"));
     let changes = [ConfigChange { name: key.clone(), value: value.clone() }];
-    if let Err(error) = client.alter_configs(&of, &changes, unconfirmed.is_some()).await {
+    let warnings = unconfirmed(&visit, PlannedChange::AlterConfigs(of.clone(), changes.to_vec())).await;
+    if let Err(error) = client.alter_configs(&of, &changes, !warnings.is_empty()).await {
         return form(&visit, &topic.name, &config).failed(&error.into()).show();
     }
-    if let Some(limits) = unconfirmed {
-        let effect = Box::pin(limits.effect(&visit, &topic)).await;
-        return preview(&visit, &topic.name, &config, &new, effect).show();
+    if !warnings.is_empty() {
+        let new = match value {
+            Some(value) => value,
+            None => Box::pin(inherited_value(&client, &config)).await,
+        };
+        return preview(&visit, &topic.name, &config, &new, &warnings).show();
     }
     until_seen(&visit, || async {
         let configs = client.describe_configs(&of).await?.unwrap_or_default();
@@ -96,17 +98,6 @@ pub(super) async fn change(visit: Visit) -> PageOutcome {
     .await;
     let notice = if value.is_some() { format!("Updated {key}") } else { format!("Reset {key}") };
     PageAnswer::done(visit.link(&["topics", &topic.name, "settings"]), notice)
-}
-
-/// The value that applies once the topic's own is removed, in the unit of the topic's setting.
-fn inherited_value(config: &ConfigDescription) -> String {
-    let row = topic_row(&config.effective.name);
-    let set = |key: &str| config.synonyms.iter().find(|it| it.name == key)?.value.as_deref();
-    let of_broker = row.iter().flat_map(|row| row.synonyms).find_map(|(key, unit_ms)| match (set(key)?, *unit_ms) {
-        (text, 1) => Some(text.to_owned()),
-        (text, unit_ms) => Some(text.trim().parse::<i64>().ok()?.saturating_mul(unit_ms).max(-1).to_string()),
-    });
-    of_broker.or_else(|| Some(row?.default?.to_owned())).unwrap_or_default()
 }
 
 /// The settings of a resource, by their source; within one, the common first and those without effect last.
@@ -121,14 +112,12 @@ async fn described(visit: &Visit, of: &ConfigResource) -> Result<Vec<ConfigDescr
     Ok(configs)
 }
 
-/// The topic and the setting that the path names, and all settings of the topic.
-async fn named_setting(
-    visit: &Visit,
-) -> Result<(TopicDescription, ConfigDescription, Vec<ConfigDescription>), PageFailure> {
+/// The topic and the setting that the path names.
+async fn named_setting(visit: &Visit) -> Result<(TopicDescription, ConfigDescription), PageFailure> {
     let (topic, key) = (named_topic(visit).await?, &visit.parameters[1]);
     let configs = described(visit, &ConfigResource::Topic(topic.name.clone())).await?;
-    let config = configs.iter().find(|config| config.effective.name == *key).cloned();
-    Ok((topic, config.ok_or_else(|| PageFailure::not_found(format!("Unknown topic setting {key}")))?, configs))
+    let config = configs.into_iter().find(|config| config.effective.name == *key);
+    Ok((topic, config.ok_or_else(|| PageFailure::not_found(format!("Unknown topic setting {key}")))?))
 }
 
 fn listing(configs: &[ConfigDescription], row_of: RowOfSetting) -> Listing<'_, ConfigDescription> {
@@ -168,7 +157,7 @@ fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
         .or_else(html! { p.muted.padded { "Not set. The default applies." } });
     let body = html! {
         section.card { div.padded { form.stack method="post" action=(visit.here()) {
-            (hidden("preview", "true"))
+            (preview_field())
             (field(visit, "value", "Value").initial(current).hint(&hint).text())
             div.row {
                 button.primary { "Save" }
@@ -184,8 +173,14 @@ fn form(visit: &Visit, topic: &str, config: &ConfigDescription) -> ConsolePage {
         .body(body)
 }
 
-/// Asks the user to confirm a change to the value `new`, which has this `effect` on the records.
-fn preview(visit: &Visit, topic: &str, config: &ConfigDescription, new: &str, effect: Markup) -> ConsolePage {
+/// Asks the user to confirm a change to the value `new`.
+fn preview(
+    visit: &Visit,
+    topic: &str,
+    config: &ConfigDescription,
+    new: &str,
+    warnings: &[ChangeWarning],
+) -> ConsolePage {
     let (settings, current) = (visit.link(&["topics", topic, "settings"]), &config.effective);
     let shown = |setting: &ConfigValue| {
         let text = name(setting.value.as_deref().unwrap_or_default());
@@ -195,17 +190,21 @@ fn preview(visit: &Visit, topic: &str, config: &ConfigDescription, new: &str, ef
         }
     };
     let changed = ConfigValue { value: Some(new.to_owned()), ..current.clone() };
+    let (title, action) = match shortens_retention(warnings) {
+        true => ("This change shortens retention and has not been saved yet", "Shorten retention"),
+        false => ("This change has not been saved yet", "Save anyway"),
+    };
     let form = html! {
         (properties([("Current value", shown(current)), ("New value", shown(&changed))]))
         form.row method="post" action=(visit.here()) {
             @if visit.flag("reset") { (hidden("reset", "true")) } @else { (hidden("value", new)) }
-            button.primary.danger { "Shorten retention" }
+            button.primary.danger { (action) }
             a.button href=(settings) { "Cancel" }
         }
     };
     action_page(visit, topic, &current.name)
         .below("Settings", settings)
-        .body(html! { (effect) (card("Confirm change", form)) })
+        .body(html! { (warnings_banner(title, warnings)) (card("Confirm change", form)) })
 }
 
 /// The value that the topic itself has, as it was written.

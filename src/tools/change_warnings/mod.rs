@@ -1,0 +1,101 @@
+//! Warnings about changes that a broker accepts, but that delete records at once or leave a setting pointing at a topic
+//! that cannot serve it. The CLI, the console and `ottla apply` show them before they make the change.
+//!
+//! Invariants: nothing is changed, and no failure is returned: what cannot be checked is reported as unknown, so a
+//! missing permission never prevents a change. The changes of one call are judged together, as if all were applied.
+//! Topics are looked up in batches, except for the partition sizes that a lower `retention.bytes` needs.
+
+mod cluster_state;
+mod deleted_records;
+mod retention;
+mod topic_references;
+
+use std::fmt;
+use std::time::Duration;
+
+use futures_util::future::BoxFuture;
+
+use cluster_state::ClusterState;
+use ottla_client::{ConfigChange, ConfigResource, KafkaClient, RetryPolicy, TopicPlan};
+
+pub use retention::inherited_value;
+
+/// An offline partition delays a change by about this long, instead of by the client's minute of retries.
+const RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(2), ..RetryPolicy::DEFAULT };
+const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// A change that is about to be made. Values are as the broker takes them, without units.
+#[derive(Clone, Debug)]
+pub enum PlannedChange {
+    /// Ignored if the topic already exists.
+    CreateTopic(TopicPlan),
+    /// Raises the partition count of a topic to `total`.
+    AddPartitions {
+        topic: String,
+        total: i32,
+    },
+    DeleteTopic(String),
+    /// Sets or removes settings of a topic, a group, a broker or all brokers.
+    AlterConfigs(ConfigResource, Vec<ConfigChange>),
+}
+
+/// An effect of a change that its author may not intend.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChangeWarning {
+    pub kind: WarningKind,
+    /// The topic that loses records, or that is missing or cannot serve.
+    pub topic: String,
+    /// At most this many records are deleted at once. `None` if that is unknown, or the warning is not about records.
+    pub records: Option<u64>,
+    /// Begins in lower case, names the topic, and has no final full stop. May contain text that clients chose.
+    pub problem: String,
+    /// Sentences without the final full stop.
+    pub remedy: String,
+}
+
+/// What a [`ChangeWarning`] is about, the most serious first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum WarningKind {
+    /// Stored records are deleted at once, or may be, because they could not be counted.
+    DeletesRecords,
+    /// A delay target or a dead-letter topic is missing or cannot serve.
+    UnusableTopic,
+    /// The retention is below a second, which usually is a number of days without its unit.
+    ImplausibleRetention,
+    /// The effect is unknown, for example because a permission is missing.
+    Unchecked,
+    /// Retention becomes stricter, but deletes nothing yet. Commands do not print this.
+    ShortensRetention,
+}
+
+/// The warnings about making all `changes`, the most serious first. Sends no request for changes that cannot have any.
+pub fn change_warnings<'a>(client: &KafkaClient, changes: &'a [PlannedChange]) -> BoxFuture<'a, Vec<ChangeWarning>> {
+    let client = client.with_retries(RETRIES).with_request_timeout(REQUEST_TIMEOUT);
+    Box::pin(async move {
+        let mut cluster = ClusterState::new(client, changes).await;
+        let mut warnings = retention::warnings(&mut cluster).await;
+        warnings.extend(topic_references::delay_warnings(&mut cluster).await);
+        warnings.extend(topic_references::dead_letter_warnings(&mut cluster).await);
+        warnings.sort_by_key(|warning| warning.kind);
+        warnings
+    })
+}
+
+impl ChangeWarning {
+    fn new(kind: WarningKind, topic: &str, problem: String, remedy: impl Into<String>) -> ChangeWarning {
+        ChangeWarning { kind, topic: topic.to_owned(), records: None, problem, remedy: remedy.into() }
+    }
+}
+
+impl WarningKind {
+    /// True if an interactive user should confirm the change first.
+    pub fn needs_confirmation(self) -> bool {
+        self < WarningKind::Unchecked
+    }
+}
+
+impl fmt::Display for ChangeWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}. {}", self.problem, self.remedy)
+    }
+}

@@ -1,0 +1,201 @@
+//! Finds the topics whose retention a change makes stricter, through their own settings or the brokers' defaults.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::cluster_state::{
+    BrokerValues, ClusterState, DELETE_ON_DISABLE, Plan, REMOTE_STORAGE, RETENTION_KEYS, is_true,
+};
+use super::deleted_records::{self, StricterLimits, unit_hint};
+use super::{ChangeWarning, WarningKind};
+use ottla_client::{ConfigDescription, ConfigSource, KafkaClient};
+use ottla_config::topic_row;
+
+/// A shorter retention is more likely a number of days or hours than intended.
+const PLAUSIBLE_RETENTION_MS_MIN: i64 = 1000;
+
+/// What a topic's settings let the broker delete. `None` is no limit.
+#[derive(Clone, Copy, PartialEq, Debug)]
+struct RetentionLimits {
+    ms: Option<i64>,
+    bytes: Option<i64>,
+    compacts: bool,
+}
+
+/// The value that applies once a topic's override of `config` is removed, in the unit of the topic's setting.
+pub async fn inherited_value(client: &KafkaClient, config: &ConfigDescription) -> String {
+    let own = || BrokerValues { id: None, values: config.synonyms.clone() };
+    // The synonyms of retention.ms omit log.retention.hours and log.retention.minutes.
+    let brokers = if config.effective.name == "retention.ms" { BrokerValues::of_all(client).await } else { Vec::new() };
+    inherited(&config.effective.name, &brokers.into_iter().next().unwrap_or_else(own), &Plan::default())
+}
+
+pub(super) async fn warnings(cluster: &mut ClusterState) -> Vec<ChangeWarning> {
+    let mut warnings = Vec::new();
+    let mut topics = BTreeSet::new();
+    let mut inherits = false;
+    for (name, changes) in cluster.plan.topics.iter().filter(|(_, it)| !it.is_created && !it.is_deleted) {
+        for value in RETENTION_KEYS.iter().chain([&REMOTE_STORAGE]).filter_map(|key| changes.settings.get(*key)) {
+            topics.insert(name.clone());
+            inherits |= value.is_none();
+        }
+    }
+    let named = topics.clone();
+    if RETENTION_KEYS.iter().any(|key| changes_default(&cluster.plan, key)) {
+        inherits = true;
+        match cluster.client.metadata(None).await {
+            Ok(all) => topics.extend(all.topics.into_iter().filter_map(|topic| Some(topic.name?.to_string()))),
+            Err(error) => {
+                let problem = format!("cannot check which topics the new default deletes records from: {error}");
+                warnings.push(ChangeWarning::new(WarningKind::Unchecked, "", problem, "Check their retention"));
+            }
+        }
+    }
+    if inherits {
+        cluster.load_brokers().await;
+    }
+    cluster.load_settings(&topics).await;
+
+    let unread = Vec::from_iter(topics.iter().filter(|topic| !cluster.settings.contains_key(*topic)));
+    let stricter = topics.iter().filter_map(|topic| Some((topic.clone(), stricter_limits(cluster, topic)?)));
+    let stricter = BTreeMap::from_iter(stricter);
+    let needed = BTreeSet::from_iter(stricter.keys().chain(unread.iter().copied()).cloned());
+    cluster.load_partitions(&needed).await;
+    for topic in unread.into_iter().filter(|topic| cluster.partitions.get(*topic) != Some(&0)) {
+        let problem = format!("cannot check whether this change deletes records from topic {topic}");
+        let remedy = "The check requires a reachable broker and the DescribeConfigs permission on the topic";
+        warnings.push(ChangeWarning::new(WarningKind::Unchecked, topic, problem, remedy));
+    }
+    warnings.extend(deleted_records::warnings(cluster, &stricter, &named).await);
+    let implausible = implausible_retentions(cluster, &warnings);
+    warnings.extend(implausible);
+    warnings
+}
+
+/// The limits that become stricter on any broker. `None` if there is none, or the topic's settings are unknown.
+fn stricter_limits(cluster: &ClusterState, topic: &str) -> Option<StricterLimits> {
+    let configs = cluster.settings.get(topic)?;
+    let own = [BrokerValues { id: None, values: configs.iter().flat_map(|it| it.synonyms.clone()).collect() }];
+    let brokers = if cluster.brokers.is_empty() { own.as_slice() } else { cluster.brokers.as_slice() };
+    let unchanged = Plan::default();
+    let drops_tier = is_true(cluster.current(topic, REMOTE_STORAGE))
+        && !is_true(cluster.planned(topic, REMOTE_STORAGE))
+        && is_true(cluster.planned(topic, DELETE_ON_DISABLE));
+    brokers.iter().find_map(|broker| {
+        let limits = |plan: &Plan| {
+            RetentionLimits::of(|key| {
+                let current = &configs.iter().find(|config| config.effective.name == key)?.effective;
+                let follows_default = current.source != ConfigSource::Topic && changes_default(&cluster.plan, key);
+                match plan.topics.get(topic).and_then(|changes| changes.settings.get(key)) {
+                    Some(Some(value)) => Some(value.clone()),
+                    None if !follows_default => current.value.clone(),
+                    _ => Some(inherited(key, broker, plan)),
+                }
+            })
+        };
+        let stricter = StricterLimits { drops_tier, ..limits(&cluster.plan).stricter_than(limits(&unchanged)) };
+        Some(stricter).filter(|stricter| *stricter != StricterLimits::default())
+    })
+}
+
+/// Covers new and empty topics too. A topic that loses records has the same hint in that warning.
+fn implausible_retentions(cluster: &ClusterState, others: &[ChangeWarning]) -> Vec<ChangeWarning> {
+    let losing = others.iter().filter(|other| other.kind == WarningKind::DeletesRecords);
+    let losing = BTreeSet::from_iter(losing.map(|other| other.topic.as_str()));
+    let topics = cluster.plan.topics.iter().filter(|(topic, _)| !losing.contains(topic.as_str()));
+    let topics = topics.filter_map(|(topic, changes)| {
+        let deletes = cluster.planned(topic, "cleanup.policy").is_none_or(|policy| policy.contains("delete"));
+        let value = changes.settings.get("retention.ms").filter(|_| deletes)?;
+        Some((topic.as_str(), format!("topic {topic}"), value))
+    });
+    let defaults = cluster.plan.brokers.values().filter(|_| losing.is_empty());
+    let defaults = defaults.filter_map(|changes| changes.get("log.retention.ms"));
+    let defaults = defaults.map(|value| ("", "every topic without its own retention.ms".to_owned(), value));
+    let warnings = topics.chain(defaults).filter_map(|(topic, subject, value)| {
+        let ms = value.as_ref()?.parse().ok().filter(|ms| (1..PLAUSIBLE_RETENTION_MS_MIN).contains(ms))?;
+        let problem = format!("{subject} will keep records for only {ms} ms");
+        Some(ChangeWarning::new(WarningKind::ImplausibleRetention, topic, problem, unit_hint(ms)))
+    });
+    warnings.collect()
+}
+
+/// True if the plan changes a broker setting that the topic setting `key` inherits from.
+fn changes_default(plan: &Plan, key: &str) -> bool {
+    topic_row(key).is_some_and(|row| row.synonyms.iter().any(|(name, _)| plan.changes_broker_setting(name)))
+}
+
+fn inherited(key: &str, broker: &BrokerValues, plan: &Plan) -> String {
+    let Some(row) = topic_row(key) else { return String::new() };
+    let of_broker = row.synonyms.iter().find_map(|(name, unit_ms)| match (broker.value(name, plan)?, *unit_ms) {
+        (text, 1) => Some(text.to_owned()),
+        (text, unit_ms) => Some(text.trim().parse::<i64>().ok()?.saturating_mul(unit_ms).max(-1).to_string()),
+    });
+    of_broker.unwrap_or_else(|| row.default.unwrap_or_default().to_owned())
+}
+
+impl RetentionLimits {
+    fn of(value: impl Fn(&str) -> Option<String>) -> RetentionLimits {
+        let policies = value("cleanup.policy").unwrap_or_default();
+        let has = |policy: &str| policies.split(',').any(|it| it.trim() == policy);
+        let limit = |key: &str| value(key)?.trim().parse::<i64>().ok().filter(|limit| *limit >= 0 && has("delete"));
+        RetentionLimits { ms: limit("retention.ms"), bytes: limit("retention.bytes"), compacts: has("compact") }
+    }
+
+    fn stricter_than(self, before: RetentionLimits) -> StricterLimits {
+        let lower = |new: Option<i64>, old: Option<i64>| new.filter(|new| *new < old.unwrap_or(i64::MAX));
+        StricterLimits {
+            ms: lower(self.ms, before.ms),
+            bytes: lower(self.bytes, before.bytes).map(i64::unsigned_abs),
+            compacts: self.compacts && !before.compacts,
+            drops_tier: false,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::change_warnings::PlannedChange;
+    use ottla_base::ids::BrokerId;
+    use ottla_client::{ConfigChange, ConfigResource, ConfigValue};
+
+    fn limits(policy: &str, ms: &str) -> RetentionLimits {
+        RetentionLimits::of(|key| match key {
+            "cleanup.policy" => Some(policy.to_owned()),
+            "retention.ms" => Some(ms.to_owned()),
+            _ => Some("-1".to_owned()),
+        })
+    }
+
+    #[test]
+    fn only_limits_that_apply_and_shrink_are_stricter() {
+        let none = StricterLimits::default();
+        assert_eq!(limits("delete", "5").stricter_than(limits("delete", "-1")), StricterLimits { ms: Some(5), ..none });
+        assert_eq!(limits("delete", "9").stricter_than(limits("delete", "5")), none);
+        assert_eq!(limits("compact", "5").stricter_than(limits("compact", "9")), none);
+        assert_eq!(limits("delete", "9").stricter_than(limits("compact", "9")), StricterLimits { ms: Some(9), ..none });
+        let both = limits("compact, delete", "9");
+        assert_eq!(both.stricter_than(limits("delete", "9")), StricterLimits { compacts: true, ..none });
+    }
+
+    #[test]
+    fn a_default_comes_from_the_strongest_source_after_the_change() {
+        let value =
+            |name: &str, text: &str, source| ConfigValue { name: name.into(), value: Some(text.into()), source };
+        let values = vec![
+            value("log.retention.ms", "9000", ConfigSource::BrokerDefaults),
+            value("log.retention.hours", "2", ConfigSource::Static),
+            value("log.retention.hours", "168", ConfigSource::Default),
+        ];
+        let broker = BrokerValues { id: Some(BrokerId(1)), values };
+        let after = |resource, text: Option<&str>| {
+            let mut plan = Plan::default();
+            let change = ConfigChange { name: "log.retention.ms".into(), value: text.map(str::to_owned) };
+            plan.add(&PlannedChange::AlterConfigs(resource, vec![change]));
+            inherited("retention.ms", &broker, &plan)
+        };
+        assert_eq!(after(ConfigResource::BrokerDefaults, None), "7200000");
+        assert_eq!(after(ConfigResource::BrokerDefaults, Some("5")), "5");
+        assert_eq!(after(ConfigResource::Broker(BrokerId(1)), Some("6")), "6");
+        assert_eq!(after(ConfigResource::Broker(BrokerId(2)), Some("6")), "9000");
+    }
+}
