@@ -67,6 +67,41 @@ pub struct DelayedPartition {
     pub problem: Option<String>,
     /// The delivery is paused, and no transaction of it is in progress.
     pub paused: bool,
+    /// `None` until the leader has read its cursor, and from an earlier version.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub progress: Option<DeliveryProgress>,
+}
+
+/// Which records of a partition have been delivered.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct DeliveryProgress {
+    /// Every record before this offset is delivered.
+    pub lowest: i64,
+    /// No record from this offset on is delivered.
+    pub end: i64,
+    /// In the order of their offsets. Each reaches to the next one, and the last to the end of the log.
+    pub spans: Vec<DeliverySpan>,
+}
+
+/// Offsets whose records have the same `ottla.delay.ms`.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct DeliverySpan {
+    pub from: i64,
+    /// `None` if all records are delivered, and the leader has dropped their delay.
+    pub delay_ms: Option<i64>,
+    /// The due time and the offset up to which records are delivered.
+    pub delivered: (i64, i64),
+}
+
+impl DeliveryProgress {
+    pub fn span_of(&self, offset: i64) -> Option<&DeliverySpan> {
+        self.spans.iter().rfind(|span| span.from <= offset)
+    }
+
+    pub fn is_delivered(&self, offset: i64, due_ms: i64) -> bool {
+        offset < self.lowest
+            || offset < self.end && self.span_of(offset).is_some_and(|span| (due_ms, offset) <= span.delivered)
+    }
 }
 
 /// Requests what a broker knows of the retries of a share group.

@@ -1,6 +1,6 @@
 //! `ottla consume`: records become lines.
 
-use std::io::{self, IsTerminal};
+use std::io::{self, IsTerminal, Write};
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -8,17 +8,18 @@ use clap::Args;
 
 use super::client::{ClientArgs, with_schema_stack};
 use super::grammar::TopicListArgs;
+use super::proto_choice::ProtoChoiceArgs;
 use super::registry_access::RecordRegistryArgs;
 use super::signals::Signals;
 use super::streaming::{complain, output_closed, record_output, run_stream, separator, until_signal, warn};
 use super::{print_error, refuse};
 use ottla_base::env::Env;
 use ottla_base::ids::WallMillis;
-use ottla_client::{ResetPolicy, TopicInterest, Visible};
+use ottla_client::{KafkaClient, ResetPolicy, TopicInterest, Visible};
 use ottla_tools::quantities::parse_span_ms;
 use ottla_tools::records::{
-    ConsumeEnd, Consumption, LineLayout, LogPosition, PrintFormat, PrintedColumn, RangePlan, RangeStart,
-    RecordCondition, RecordPrinter, RecordView, StopRequest,
+    ConsumeEnd, Consumption, CsvLayout, LineLayout, LogPosition, PrintFormat, PrintedColumn, RangePlan, RangeStart,
+    RecordCondition, RecordPrinter, RecordView, StopRequest, field_path,
 };
 
 pub(super) const ISOLATION_LEVELS: [&str; 2] = ["read_committed", "read_uncommitted"];
@@ -43,6 +44,8 @@ const OUTPUT: &str = "Output options";
   ottla consume orders --partition 3 --from 1200 -n 1 --headers
   ottla consume orders --until end --json | jq -r .key
   ottla consume payments --until end --decode --where 'amount > 100'
+  ottla consume payments --until end --where 'created > -1h' --csv --columns amount,customer.name >payments.csv
+  ottla consume events --last 10 --proto events.proto --message OrderPlaced
   ottla consume customers --latest --decode --keys
   ottla consume orders --group billing --from-beginning --timeout 5s")]
 pub(super) struct ConsumeArgs {
@@ -96,10 +99,14 @@ pub(super) struct ConsumeArgs {
     /// A condition is FIELD OPERATOR VALUE. FIELD is key, value, header.NAME, or a field of the value such as
     /// customer.email or items.0.sku. To select a field of the key, use a path such as key.id.
     ///
-    /// OPERATOR is =, !=, <, <=, >, >=, contains, ~ (matches a regular expression) or !~ (does not match it). Numbers
-    /// are compared without rounding. Records with a schema are deserialized for the comparison.
-    #[arg(long = "where", value_name = "CONDITION", value_parser = RecordCondition::parse, help_heading = RANGE)]
-    conditions: Vec<RecordCondition>,
+    /// OPERATOR is =, !=, <, <=, >, >=, contains, ~ (matches a regular expression) or !~ (does not match it).
+    /// Records with a schema are deserialized for the comparison.
+    ///
+    /// VALUE is text, a number (99.50, 1,000) or a time (2026-02-05 19:14:00 in UTC, -1h, now). Numbers are compared
+    /// without rounding. A time can be compared with a date-time field or a Unix time. Records whose field cannot be
+    /// compared with VALUE are skipped, with a warning.
+    #[arg(long = "where", value_name = "CONDITION", value_parser = condition, help_heading = RANGE)]
+    conditions: Vec<String>,
 
     /// Print only the newest record of each key, and exit. Deleted keys and records without a key are omitted.
     ///
@@ -114,8 +121,23 @@ pub(super) struct ConsumeArgs {
     #[arg(long, short, help_heading = OUTPUT)]
     decode: bool,
 
+    /// Print CSV for a spreadsheet: topic, partition, offset, timestamp, key, value and headers. Implies --decode.
+    ///
+    /// Text that a spreadsheet would run as a formula gets a leading apostrophe, and a cell is truncated after 32,000
+    /// characters. For an exact copy, use --json.
+    #[arg(long, conflicts_with_all = ["json", "separator", "timestamps", "offsets", "headers", "keys"])]
+    #[arg(help_heading = OUTPUT)]
+    csv: bool,
+
+    /// With --csv: add a column for each of these fields of the value, such as amount,customer.name.
+    #[arg(long, value_name = "FIELD,...", value_delimiter = ',', value_parser = column, help_heading = OUTPUT)]
+    columns: Vec<String>,
+
     #[command(flatten)]
     output: RecordOutputArgs,
+
+    #[command(flatten)]
+    proto: ProtoChoiceArgs,
 
     #[command(flatten)]
     registry: RecordRegistryArgs,
@@ -167,7 +189,44 @@ impl ConsumeArgs {
     }
 
     fn uses_schemas(&self) -> bool {
-        self.decode || !self.conditions.is_empty()
+        self.decodes() || !self.conditions.is_empty()
+    }
+
+    fn decodes(&self) -> bool {
+        self.decode || self.csv || self.proto.is_used()
+    }
+
+    async fn printer(&self, env: &Env, client: &KafkaClient) -> Result<RecordPrinter, String> {
+        let view = if self.uses_schemas() { Some(Box::pin(self.view(env, client)).await?) } else { None };
+        if view.is_none() && self.registry.registry_url.is_some() {
+            warn("--registry-url has no effect without --decode or --where");
+        }
+        let is_terminal = io::stdout().is_terminal();
+        let mut output = record_output()?;
+        let format = if self.csv {
+            let layout = CsvLayout::new(&Vec::from_iter(self.columns.iter().map(String::as_str)), is_terminal);
+            output.write_all(&layout.header()).map_err(|error| format!("cannot write the output: {error}"))?;
+            PrintFormat::Csv(layout)
+        } else {
+            self.output.format()
+        };
+        let mut printer = RecordPrinter::new(format, output, self.max_messages);
+        printer.view = view;
+        if is_terminal && !self.decodes() {
+            printer.on_serialized = Some(warn);
+        }
+        Ok(printer)
+    }
+
+    async fn view(&self, env: &Env, client: &KafkaClient) -> Result<RecordView, String> {
+        let schemas = self.registry.schemas(&self.client, client).await?;
+        let proto_decoders = self.proto.decoders(&schemas, &self.topics.names()).await?;
+        let conditions = self.conditions.iter().map(|text| RecordCondition::parse(text, env.wall_ms()));
+        let mut view = RecordView::new(env, schemas, warn);
+        view.decodes = self.output.printed_parts().map(|is_printed| self.csv || is_printed && self.decodes());
+        view.proto_decoders = proto_decoders;
+        view.filter_by(&conditions.collect::<Result<Vec<_>, _>>()?);
+        Ok(view)
     }
 
     async fn consume(&self, env: &Env, signals: &Signals, plan: RangePlan) -> Result<ExitCode, String> {
@@ -188,15 +247,7 @@ impl ConsumeArgs {
             );
         }
         let (stop, has_end) = (StopRequest::default(), plan.until.is_some() || self.max_messages.is_some());
-        let mut printer = RecordPrinter::new(self.output.format(), record_output()?, self.max_messages);
-        if self.uses_schemas() {
-            let view =
-                printer.view.insert(RecordView::new(env, self.registry.schemas(&self.client, &client).await?, warn));
-            view.decodes = self.output.printed_parts().map(|is_printed| is_printed && self.decode);
-            view.filter_by(&self.conditions);
-        } else if self.registry.registry_url.is_some() {
-            warn("--registry-url has no effect without --decode or --where");
-        }
+        let printer = self.printer(env, &client).await?;
         let mut consumption = Consumption::new(env, printer, self.timeout, &stop);
         let closed = stop.clone();
         env.spawn(async move {
@@ -232,6 +283,9 @@ impl ConsumeArgs {
             && first > end
         {
             return Err("--from must not be after --until".into());
+        }
+        if !self.csv && !self.columns.is_empty() {
+            return Err("--columns requires --csv".into());
         }
         if self.latest && self.topics.names().len() > 1 {
             return Err("--latest accepts only one topic".into());
@@ -269,6 +323,16 @@ impl RecordOutputArgs {
         layout.separator = self.separator.clone().unwrap_or(layout.separator);
         PrintFormat::Text(Box::new(layout))
     }
+}
+
+/// Only validates, because a relative time needs the clock.
+fn condition(text: &str) -> Result<String, String> {
+    RecordCondition::parse(text, 0).map(|_| text.to_owned())
+}
+
+fn column(text: &str) -> Result<String, &'static str> {
+    let name = text.trim();
+    field_path(name).map(|_| name.to_owned()).ok_or("expected a field such as customer.name, or a JSON pointer")
 }
 
 /// What one of the [`ISOLATION_LEVELS`] sees.

@@ -8,6 +8,7 @@ use super::client::{ClientArgs, with_schema_stack};
 use super::consume::RecordOutputArgs;
 use super::erase::from_hex;
 use super::print_error;
+use super::proto_choice::ProtoChoiceArgs;
 use super::registry_access::RecordRegistryArgs;
 use super::streaming::{record_output, run_stream, warn};
 use ottla_base::env::Env;
@@ -36,6 +37,7 @@ const ABSENT: u8 = 3;
 #[command(after_help = r#"Examples:
   ottla get customers c-17
   ottla get accounts '{"tenant":"acme","id":7}' --json
+  ottla get orders o-17 --proto order.proto
   ottla get events --hex 00000000000004d2 --offsets --timestamps"#)]
 pub(super) struct GetArgs {
     /// The topic to search. Omit it if you use --topic.
@@ -65,11 +67,14 @@ pub(super) struct GetArgs {
     all_partitions: bool,
 
     /// Ignore schemas: search for the key exactly as given, and print the record without deserializing it.
-    #[arg(long, conflicts_with = "registry_url")]
+    #[arg(long, conflicts_with_all = ["registry_url", "ProtoChoiceArgs"])]
     raw: bool,
 
     #[command(flatten)]
     output: RecordOutputArgs,
+
+    #[command(flatten)]
+    proto: ProtoChoiceArgs,
 
     #[command(flatten)]
     registry: RecordRegistryArgs,
@@ -94,7 +99,15 @@ impl GetArgs {
     async fn get(&self, env: &Env) -> Result<ExitCode, String> {
         let client = self.client.connect(env).await?;
         let schemas = if self.raw { None } else { Some(self.registry.schemas(&self.client, &client).await?) };
-        let key = self.key_forms(&client, schemas.as_ref()).await?;
+        let proto_decoders = match &schemas {
+            Some(schemas) => Box::pin(self.proto.decoders(schemas, &[self.topic()])).await?,
+            None => [None, None],
+        };
+        let mut key = self.key_forms(&client, schemas.as_ref()).await?;
+        if let Some(decoder) = proto_decoders[0].as_ref().filter(|_| !self.hex) {
+            let invalid = |why| format!("the key is not the JSON of message type {}: {why}", decoder.message);
+            key.stored.insert(decoder.encode(self.key()).map_err(invalid)?);
+        }
         let found = KeyLookup::of(&client, self.topic(), &key, self.all_partitions, warn).await?;
         let all = counted(found.partition_count, "partition");
         let Some((partition, offset)) = found.position else {
@@ -120,7 +133,9 @@ impl GetArgs {
         };
         let mut printer = RecordPrinter::new(self.output.format(), record_output()?, Some(1));
         if let Some(schemas) = schemas {
-            printer.view.insert(RecordView::new(env, schemas, warn)).decodes = self.output.printed_parts();
+            let view = printer.view.insert(RecordView::new(env, schemas, warn));
+            view.decodes = self.output.printed_parts();
+            view.proto_decoders = proto_decoders;
         }
         let mut consumption = Consumption::new(env, printer, None, &StopRequest::default());
         consumption.of_ranges(&client, &plan, warn).await?;

@@ -64,6 +64,7 @@ mod produce;
 mod profiles;
 mod progress;
 mod proof;
+mod proto_choice;
 mod recover;
 mod redrive;
 mod refusals;

@@ -6,6 +6,7 @@
 use std::fmt::Write;
 use std::ops::Range;
 
+use ottla_admin::delays::{DeliveryProgress, DeliverySpan};
 use ottla_base::ids::{LeaderEpoch, Offset, WallMillis};
 
 /// The due time and the offset of a record: the order of delivery.
@@ -74,6 +75,17 @@ impl DelayCursor {
             _ = write!(text, ";{from},{delay_ms},{due_ms},{offset}");
         }
         text
+    }
+
+    /// The cursor for a client. The records from `scanned` on have not been read, and will get `delay_ms`.
+    pub fn progress(&self, scanned: Offset, delay_ms: i64) -> DeliveryProgress {
+        let unread = CursorSpan { from: scanned.max(self.end), delay_ms, delivered: NO_KEY };
+        let spans = self.spans.iter().chain([&unread]).map(|&CursorSpan { from, delay_ms, delivered }| DeliverySpan {
+            from,
+            delay_ms: (delivered != EVERY_KEY).then_some(delay_ms),
+            delivered,
+        });
+        DeliveryProgress { lowest: self.lowest, end: self.end, spans: spans.collect() }
     }
 
     /// Fits the cursor to a log that now starts at `start`, and that has other records from `diverges_at` on.

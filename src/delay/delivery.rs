@@ -322,6 +322,7 @@ impl Delivery {
         status.waiting = (!schedule.is_loading()).then(|| schedule.waiting() as i64 + unread.max(0));
         status.next_due_ms = schedule.next_due_ms().filter(|_| !schedule.is_loading());
         status.problem = problem.or(is_stuck.then(|| TOO_MANY_SPANS.to_owned())).or_else(|| route.warning.clone());
+        status.progress = Some(schedule.cursor().progress(schedule.scanned(), route.delay_ms));
         status.target.clone_from(&route.target);
         status.paused = route.is_paused && session.producer.is_some();
     }

@@ -89,6 +89,10 @@ impl Schedule {
         }
     }
 
+    pub fn cursor(&self) -> &DelayCursor {
+        &self.cursor
+    }
+
     pub fn scanned(&self) -> Offset {
         self.scanned
     }

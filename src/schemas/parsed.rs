@@ -187,6 +187,11 @@ impl RecordCodec {
         }
     }
 
+    /// Fails if the top-level fields of a Protobuf payload show that it is not the message at `indexes`.
+    pub fn check_fields(&self, payload: &[u8], indexes: &[i32], budget: &mut WorkBudget) -> Result<(), SchemaError> {
+        if let AnyCodec::Protobuf(codec) = &self.0 { codec.check_fields(payload, indexes, budget) } else { Ok(()) }
+    }
+
     /// Appends an example of a record in readable JSON, whose dates and times are `now_s` seconds after the epoch.
     pub fn example(
         &self,

@@ -187,6 +187,10 @@ EXAMPLES = [
 # Flags that need a costly state or a test of their own, and the test that asserts their effect.
 ELSEWHERE = {
     "consume --isolation-level": "services/commands/records_cases.py",
+    "consume --csv --columns --proto --subject --schema-version --message": "services/serialization/test_reading.py",
+    "consume --key-proto --key-subject --key-message": "services/serialization/test_reading.py",
+    "get --proto --subject --schema-version --message": "services/serialization/test_reading.py",
+    "get --key-proto --key-subject --key-message": "services/serialization/test_reading.py",
     "consume --follow": "services/commands/flag_cases.py",
     "produce --delay": "queues/test_delays.py",
     "status --history": "services/commands/flag_cases.py",

@@ -37,6 +37,8 @@ pub async fn delay_overview(
     // During a leader change, two brokers may report a partition.
     partitions.sort_by_key(|delayed| delayed.partition);
     partitions.dedup_by_key(|delayed| delayed.partition);
+    // Commands print the overview as JSON, and the cursor is not a stable interface.
+    partitions.iter_mut().for_each(|delayed| delayed.progress = None);
     let Some(target) = partitions.first().map(|first| first.target.clone()) else { return Ok(None) };
     let waiting = partitions.iter().map(|it| it.waiting).sum::<Option<i64>>().filter(|_| partitions.len() >= count);
     let mut problems = Vec::from_iter(partitions.iter().filter_map(|delayed| delayed.problem.clone()));

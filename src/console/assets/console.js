@@ -142,7 +142,10 @@ async function toggleRecord(row) {
 
 // Drops empty fields from the URL. A local time gets its UTC offset, so that the URL means the same for everyone.
 function tidyChoice({ formData }) {
-  for (const name of formData.get("zone") === "local" ? ["from", "until"] : []) {
+  // A date in a condition stays as it is, because a date field has no time zone.
+  const isCompared = (name) => !["", "regex"].includes(formData.get(name.replace("q", "match")));
+  const operands = [...formData.keys()].filter((it) => /^q\d?$/.test(it) && isCompared(it) && formData.get(it).includes(":"));
+  for (const name of formData.get("zone") === "local" ? ["from", "until", ...operands] : []) {
     const typed = /^(\d{4}-\d\d-\d\d)(?:[ T](\d\d:\d\d)(:[\d.]+)?)?$/.exec(formData.get(name).trim());
     const time = typed && `${typed[1]} ${typed[2] ?? "00:00"}${typed[3] ?? ":00"}`;
     const date = time && new Date(time.replace(" ", "T"));
@@ -199,7 +202,16 @@ document.addEventListener("click", async ({ target }) => {
   }
 });
 
-document.addEventListener("change", ({ target }) => {
+// Windows editors also save UTF-16, with a byte order mark.
+async function readText(file) {
+  const bytes = new Uint8Array(await file.arrayBuffer());
+  return new TextDecoder({ 255: "utf-16le", 254: "utf-16be" }[bytes[0]] ?? "utf-8").decode(bytes);
+}
+
+document.addEventListener("change", async ({ target }) => {
+  if (target.matches("[data-read-into]") && target.files[0]) {
+    document.getElementById(target.dataset.readInto).value = await readText(target.files[0]);
+  }
   if (!target.matches(".time-field > input")) return;
   // A picker leaves out seconds that are zero.
   const time = target.value.replace("T", " ").replace(/ \d\d:\d\d$/, "$&:00");

@@ -8,6 +8,7 @@ mod link;
 mod listing;
 mod menu;
 pub(crate) mod parts;
+mod uploads;
 mod visit;
 
 pub(crate) use answer::{ConsolePage, PageAnswer, PageFailure, PageOutcome, PageUpdate, UPDATES};

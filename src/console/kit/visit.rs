@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use super::answer::{PageFailure, UPDATES};
 use super::link::Link;
+use super::uploads::Uploads;
 use ottla_base::env::Env;
 use ottla_base::ids::WallMillis;
 use ottla_base::memory::{FairPermit, FairPool, http_record_bytes};
@@ -26,6 +27,7 @@ pub(crate) struct ConsoleState {
     pub env: Env,
     pub node: i32,
     pub cluster_id: String,
+    pub uploads: Uploads,
     registry: Box<dyn Fn() -> SchemaRegistry + Send + Sync>,
     readers: FairPool,
     record_pages: FairPool,
@@ -57,7 +59,7 @@ impl ConsoleState {
         registry: Box<dyn Fn() -> SchemaRegistry + Send + Sync>,
     ) -> ConsoleState {
         let [readers, record_pages] = [READERS_MAX, RECORD_PAGES_MAX].map(FairPool::new);
-        ConsoleState { env, node, cluster_id, registry, readers, record_pages }
+        ConsoleState { env, node, cluster_id, uploads: Uploads::default(), registry, readers, record_pages }
     }
 }
 

@@ -34,6 +34,7 @@ use self::names::{OWN_PATH, ProtoNames};
 use self::normalize::normalized;
 use self::printer::print;
 use self::tree::{ProtoFile, ProtoImport, joined};
+use self::wire::{WireKind, WireMessage};
 use crate::budget::WorkBudget;
 use crate::json::Json;
 use crate::terms::{Incompatibility, JsonStyle, Referenced, SchemaError, Strictness};
@@ -161,6 +162,25 @@ impl ProtobufCodec {
     ) -> Result<(), SchemaError> {
         let (name, before) = (self.message_at(indexes)?, out.len());
         to_json::decode(&self.layouts, (style, &name), payload, out, budget).inspect_err(|_| out.truncate(before))
+    }
+
+    pub(crate) fn check_fields(
+        &self,
+        payload: &[u8],
+        indexes: &[i32],
+        budget: &mut WorkBudget,
+    ) -> Result<(), SchemaError> {
+        let message = self.layouts.message(&self.message_at(indexes)?, budget)?;
+        let mut has_known_field = payload.is_empty();
+        for found in WireMessage::read(payload, budget)?.by_number().flatten() {
+            let Some(field) = message.fields.get(&found.number) else { continue };
+            let may_be_packed = field.is_repeated() && found.kind == WireKind::Bytes;
+            if found.kind != field.wire_kind() && !may_be_packed {
+                return Err(SchemaError(format!("field {} ({}) has a different type", field.number, field.name)));
+            }
+            has_known_field = true;
+        }
+        if has_known_field { Ok(()) } else { Err(SchemaError("none of its fields is in that message type".into())) }
     }
 
     pub(crate) fn example(

@@ -9,11 +9,12 @@ use std::sync::Arc;
 use tokio::sync::{mpsc, oneshot};
 
 use super::filter::{KeyOrValue, RecordCondition};
+use super::proto_decoder::{ProtoDecoder, is_binary};
 use super::record::ShownRecord;
-use super::schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader};
+use super::schema_loader::{LoadedSchema, STEPS_MAX, SchemaLoadFailure, SchemaLoader};
 use ottla_base::env::Env;
 use ottla_base::phrases::counted;
-use ottla_schemas::{Framed, JsonStyle, SchemaRef, SchemaType};
+use ottla_schemas::{Framed, JsonStyle, SchemaRef, SchemaType, WorkBudget};
 
 /// Most schemas that are kept, and most different warnings.
 const KNOWN_MAX: usize = 1000;
@@ -31,17 +32,22 @@ pub struct RecordView {
     /// Whether the key and the value are printed deserialized. A condition deserializes what it needs in any case.
     pub decodes: [bool; 2],
     pub style: JsonStyle,
+    /// For keys and values without a schema ID.
+    pub proto_decoders: [Option<ProtoDecoder>; 2],
     /// All of them must hold.
     conditions: Vec<RecordCondition>,
     /// For each condition, the number of records that lacked its field; `None` once the field was seen or reported.
     field_misses: Vec<Option<usize>>,
+    /// The conditions that were reported because they met a value of another type.
+    mismatched: BTreeSet<usize>,
     pub(super) parts: [ViewedPart; 2],
     has_registry: bool,
     queries: mpsc::Sender<SchemaQuery>,
     known: BTreeMap<(KeyOrValue, SchemaRef), SchemaOutcome>,
     chance_misses: [usize; 2],
     warn: fn(&str),
-    warned: BTreeSet<(KeyOrValue, SchemaRef)>,
+    /// With `None` for data without a schema ID.
+    warned: BTreeSet<(KeyOrValue, Option<SchemaRef>)>,
 }
 
 /// A key or a value as it is written into the JSON line of a deserialized record.
@@ -72,6 +78,8 @@ pub(super) enum DecodingState {
     Plain,
     /// With the indexes of its Protobuf message.
     Decoded(Arc<LoadedSchema>, Vec<i32>),
+    /// By the chosen Protobuf message type.
+    DecodedWithoutId,
     Failed(String),
 }
 
@@ -88,6 +96,8 @@ impl RecordView {
         RecordView {
             decodes: [false; 2],
             style: JsonStyle::Readable,
+            proto_decoders: [None, None],
+            mismatched: BTreeSet::new(),
             conditions: Vec::new(),
             field_misses: Vec::new(),
             parts: Default::default(),
@@ -124,13 +134,22 @@ impl RecordView {
                 Some(part) => self.read(record, part).map(|()| self.bytes(record, part))?,
                 None => None,
             };
-            let is_match = self.conditions[at].holds(bytes, record.headers);
+            let outcome = self.conditions[at].holds(bytes, record.headers);
             if let Some(misses) = self.field_misses[at] {
                 let is_found = self.conditions[at].finds_field(bytes, record.headers);
                 self.field_misses[at] = (!is_found).then_some(misses + 1);
                 self.warn_of_missing_fields(FIELD_MISSES_MAX);
             }
-            if !is_match {
+            if let Err(mismatch) = &outcome
+                && self.mismatched.insert(at)
+            {
+                let ShownRecord { topic, partition, offset, .. } = record;
+                (self.warn)(&format!(
+                    "--where: {mismatch}. Such records are skipped; the first is at {topic}-{partition}, offset \
+                     {offset}"
+                ));
+            }
+            if outcome != Ok(true) {
                 return Ok(false);
             }
         }
@@ -145,7 +164,9 @@ impl RecordView {
     /// The JSON of a part of the current record that was deserialized, or else its bytes.
     pub(super) fn bytes<'a>(&'a self, record: &ShownRecord<'a>, part: KeyOrValue) -> Option<&'a [u8]> {
         match &self.parts[part as usize] {
-            ViewedPart { state: DecodingState::Decoded(..), json } => Some(json.as_bytes()),
+            ViewedPart { state: DecodingState::Decoded(..) | DecodingState::DecodedWithoutId, json } => {
+                Some(json.as_bytes())
+            }
             _ => record.part(part),
         }
     }
@@ -158,6 +179,10 @@ impl RecordView {
                 let is_protobuf = schema.schema_type == SchemaType::Protobuf;
                 let message = is_protobuf.then(|| schema.parsed.record_name(indexes).unwrap_or_default());
                 DecodedField::Json { json, schema: Some(schema.id), message }
+            }
+            DecodingState::DecodedWithoutId => {
+                let message = self.proto_decoders[part as usize].as_ref().map(|decoder| decoder.message.clone());
+                DecodedField::Json { json, schema: None, message }
             }
             DecodingState::Failed(why) => DecodedField::Failed(record.part(part), why),
             DecodingState::Unread | DecodingState::Plain => DecodedField::Plain(record.part(part)),
@@ -178,7 +203,7 @@ impl RecordView {
                 || self.chance_misses[part as usize] >= CHANCE_MISSES_MAX && is_new_guess(framed))
         };
         let Some(framed) = framed.filter(is_plausible) else {
-            self.parts[part as usize].state = DecodingState::Plain;
+            self.read_without_id(record, part);
             return Ok(());
         };
         let is_guess = is_new_guess(&framed);
@@ -198,18 +223,50 @@ impl RecordView {
             _ => DecodingState::Plain,
         };
         self.chance_misses[part as usize] += usize::from(is_guess && matches!(state, DecodingState::Plain));
-        if let DecodingState::Failed(why) = &state
-            && self.warned.len() < WARNINGS_MAX
-            && self.warned.insert((part, framed.schema))
-        {
-            let ShownRecord { topic, partition, offset, .. } = record;
-            (self.warn)(&format!(
-                "cannot deserialize the {} at {topic}-{partition}, offset {offset}: {why}",
-                part.name()
-            ));
+        if let DecodingState::Failed(why) = &state {
+            self.warn_once(record, part, Some(framed.schema), why);
         }
-        self.parts[part as usize].state = state;
+        match state {
+            DecodingState::Plain => self.read_without_id(record, part),
+            state => self.parts[part as usize].state = state,
+        }
         Ok(())
+    }
+
+    fn read_without_id(&mut self, record: &ShownRecord<'_>, part: KeyOrValue) {
+        let viewed = &mut self.parts[part as usize];
+        viewed.state = DecodingState::Plain;
+        let Some(data) = record.part(part) else { return };
+        if let Some(decoder) = &self.proto_decoders[part as usize] {
+            viewed.json.clear();
+            match decoder.decode(self.style, data, &mut viewed.json, &mut WorkBudget::new(STEPS_MAX)) {
+                Ok(()) => viewed.state = DecodingState::DecodedWithoutId,
+                Err(why) => {
+                    viewed.state = DecodingState::Failed(why.0.clone());
+                    self.warn_once(record, part, None, &why.0);
+                }
+            }
+            return;
+        }
+        // Integers and UUIDs are common as keys, and have no schema.
+        let is_scalar_key = part == KeyOrValue::Key && matches!(data.len(), 4 | 8 | 16);
+        if !is_scalar_key && !self.warned.contains(&(part, None)) && is_binary(data) {
+            let flag = if part == KeyOrValue::Key { "--key-" } else { "--" };
+            let subject = part.subject(record.topic);
+            let why = format!(
+                "it is binary data without a schema ID. If it is Protobuf, add {flag}subject {subject} or \
+                 {flag}proto FILE"
+            );
+            self.warn_once(record, part, None, &why);
+        }
+    }
+
+    fn warn_once(&mut self, record: &ShownRecord<'_>, part: KeyOrValue, schema: Option<SchemaRef>, why: &str) {
+        if self.warned.len() < WARNINGS_MAX && self.warned.insert((part, schema)) {
+            let ShownRecord { topic, partition, offset, .. } = record;
+            let name = part.name();
+            (self.warn)(&format!("cannot deserialize the {name} at {topic}-{partition}, offset {offset}: {why}"));
+        }
     }
 
     fn schema(&mut self, topic: &str, part: KeyOrValue, id: SchemaRef) -> SchemaOutcome {

@@ -1,13 +1,15 @@
 //! Conditions on the key, the value and the headers of a record. Pure.
 //!
-//! Invariants: a test takes time in proportion to the bytes that it looks at. Numbers are compared digit by digit.
+//! Invariants: a test takes time in proportion to the bytes that it looks at. A value that cannot be compared
+//! does not match, and the reason is kept for the caller to report.
 
+use std::cell::OnceCell;
 use std::cmp::Ordering;
 
 use regex::bytes::{Regex, RegexBuilder};
 
-use super::json_text::{any_at, union_branch, unquoted};
-use crate::quantities::parse_time;
+use super::json_text::{any_at, any_spelling, union_branch, unquoted};
+use super::operand::{ComparedValue, Operand, TypeMismatch, inside_quotes};
 use ottla_base::ids::WallMillis;
 use ottla_records::Header;
 
@@ -53,17 +55,9 @@ pub enum KeyOrValue {
 #[derive(Clone, Debug)]
 pub enum FilterTest {
     Finds(Regex),
-    Equals(String),
-    /// Of numbers if the text is one, else of bytes. It holds for either of the two results.
-    Compares(String, [Ordering; 2]),
-}
-
-/// A decimal number of any length: 0.`digits` × 10^`exponent`, where no digit at either end is 0.
-#[derive(PartialEq, Eq, PartialOrd, Ord)]
-struct ExactNumber {
-    sign: i8,
-    exponent: i64,
-    digits: Vec<u8>,
+    Equals(Operand),
+    /// It holds for either of the two results.
+    Compares(Operand, [Ordering; 2]),
 }
 
 impl KeyOrValue {
@@ -84,8 +78,9 @@ impl KeyOrValue {
 }
 
 impl FilterTest {
-    /// `test` is empty for "contains", or `regex`, `equals`, `lt`, `le`, `gt` or `ge`.
-    pub fn parse(test: &str, text: &str) -> Result<FilterTest, String> {
+    /// `test` is empty for "contains", or `regex`, `equals`, `lt`, `le`, `gt` or `ge`. A relative time counts from
+    /// `now_ms`.
+    pub fn parse(test: &str, text: &str, now_ms: WallMillis) -> Result<FilterTest, String> {
         use Ordering::{Equal, Greater, Less};
         let finds = |pattern: &str, ignores_case| {
             let mut builder = RegexBuilder::new(pattern);
@@ -102,11 +97,14 @@ impl FilterTest {
                 ),
             }
         };
-        let compares = |results| Ok(FilterTest::Compares(text.to_owned(), results));
+        let compares = |results| {
+            let operand = Operand::parse(text, now_ms);
+            operand.check_ordered().map(|()| FilterTest::Compares(operand, results))
+        };
         match test {
             "" => finds(&regex::escape(text), true),
             "regex" => finds(text, false),
-            "equals" => Ok(FilterTest::Equals(text.to_owned())),
+            "equals" => Ok(FilterTest::Equals(Operand::parse(text, now_ms))),
             "lt" => compares([Less, Less]),
             "le" => compares([Less, Equal]),
             "gt" => compares([Greater, Greater]),
@@ -115,78 +113,46 @@ impl FilterTest {
         }
     }
 
-    pub fn holds(&self, bytes: &[u8]) -> bool {
-        match self {
-            FilterTest::Finds(pattern) => pattern.is_match(bytes),
-            FilterTest::Equals(text) => {
-                bytes == text.as_bytes() || instant(text.as_bytes()).is_some_and(|it| instant(bytes) == Some(it))
+    /// Tests a whole key, value or header. If that is a JSON string, its quotes are optional.
+    pub fn holds(&self, bytes: &[u8], mismatch: &OnceCell<TypeMismatch>) -> bool {
+        let string = bytes.starts_with(b"\"").then(|| str::from_utf8(bytes).ok()).flatten().map(unquoted);
+        let test = |bytes: &[u8]| self.holds_for(ComparedValue { bytes, is_json_number: false }, mismatch);
+        match string {
+            None => test(bytes),
+            Some(string) if matches!(self, FilterTest::Compares(..)) => test(string.as_bytes()),
+            Some(string) => test(string.as_bytes()) || test(bytes),
+        }
+    }
+
+    /// Tests a field. The name of a union's branch does not hide its value.
+    pub fn holds_for_json(&self, json: &str, mismatch: &OnceCell<TypeMismatch>) -> bool {
+        let json = union_branch(json).filter(|inner| !inner.starts_with(['{', '['])).unwrap_or(json);
+        if matches!(self, FilterTest::Compares(..)) && (json == "null" || json.starts_with(['{', '['])) {
+            return false;
+        }
+        let is_json_number = json.starts_with(|first: char| first == '-' || first.is_ascii_digit());
+        self.holds_for(ComparedValue { bytes: unquoted(json).as_bytes(), is_json_number }, mismatch)
+    }
+
+    fn holds_for(&self, value: ComparedValue<'_>, mismatch: &OnceCell<TypeMismatch>) -> bool {
+        let outcome = match self {
+            FilterTest::Finds(pattern) => Ok(any_spelling(value.bytes, |bytes| pattern.is_match(bytes))),
+            FilterTest::Equals(operand) if any_spelling(value.bytes, |bytes| bytes == operand.text().as_bytes()) => {
+                Ok(true)
             }
-            FilterTest::Compares(text, results) => compare(bytes, text).is_some_and(|it| results.contains(&it)),
-        }
-    }
-
-    /// In JSON, 1.0 equals 1, and the name of a union's branch does not hide its value.
-    pub fn holds_for_json(&self, value: &str) -> bool {
-        let value = union_branch(value).filter(|inner| !inner.starts_with(['{', '['])).unwrap_or(value);
-        // As text, an object or an array would be greater than any word.
-        !(matches!(self, FilterTest::Compares(..)) && value.starts_with(['{', '['])) && self.holds_for_plain(value)
-    }
-
-    fn holds_for_plain(&self, value: &str) -> bool {
-        if let (FilterTest::Equals(text), Some(number)) = (self, ExactNumber::parse(value.as_bytes())) {
-            return ExactNumber::parse(text.as_bytes()) == Some(number);
-        }
-        self.holds(unquoted(value).as_bytes())
-    }
-}
-
-/// Numbers are compared with numbers, and times with times, years or milliseconds since 1970. The rest is text.
-fn compare(bytes: &[u8], bound: &str) -> Option<Ordering> {
-    let Some(number) = ExactNumber::parse(bound.as_bytes()) else {
-        // As text, 19:14:00.250Z would come before 19:14:00Z.
-        let instants = instant(bound.as_bytes()).and_then(|bound| Some(instant(bytes)?.cmp(&bound)));
-        return Some(instants.unwrap_or_else(|| bytes.cmp(bound.as_bytes())));
-    };
-    if let Some(value) = ExactNumber::parse(bytes) {
-        return Some(value.compare(&number));
-    }
-    let (at_ms, bound) = (parse_time(str::from_utf8(bytes).ok()?)?, bound.parse::<WallMillis>().ok()?);
-    let year = bytes.get(..4).and_then(|digits| str::from_utf8(digits).ok()?.parse::<i64>().ok())?;
-    Some(if (1000..10_000).contains(&bound) { year } else { at_ms }.cmp(&bound))
-}
-
-/// The milliseconds of a date with a time, and the further digits of its fraction.
-fn instant(bytes: &[u8]) -> Option<(WallMillis, &str)> {
-    let text = Some(bytes).filter(|bytes| bytes.get(4) == Some(&b'-') && bytes.contains(&b':'))?;
-    let text = str::from_utf8(text).ok()?;
-    let fraction = text.split_once('.').and_then(|(_, rest)| rest.split(|c: char| !c.is_ascii_digit()).next());
-    Some((parse_time(text)?, fraction.and_then(|digits| digits.get(3..)).unwrap_or_default().trim_end_matches('0')))
-}
-
-impl ExactNumber {
-    fn parse(text: &[u8]) -> Option<ExactNumber> {
-        let text = str::from_utf8(text).ok()?;
-        let (sign, text) = text.strip_prefix('-').map_or((1, text), |rest| (-1, rest));
-        let (mantissa, power) = text.split_once(['e', 'E']).unwrap_or((text, "0"));
-        let (whole, fraction) = mantissa.split_once('.').unwrap_or((mantissa, ""));
-        let (all, power) = (whole.bytes().chain(fraction.bytes()), i64::from(power.parse::<i32>().ok()?));
-        if whole.len() + fraction.len() == 0 || !all.clone().all(|digit| digit.is_ascii_digit()) {
-            return None;
-        }
-        let mut digits: Vec<u8> = all.skip_while(|digit| *digit == b'0').collect();
-        let exponent = digits.len() as i64 - fraction.len() as i64 + power;
-        digits.truncate(digits.iter().rposition(|digit| *digit != b'0').map_or(0, |last| last + 1));
-        let (sign, exponent) = if digits.is_empty() { (0, 0) } else { (sign, exponent) };
-        Some(ExactNumber { sign, exponent, digits })
-    }
-
-    fn compare(&self, other: &ExactNumber) -> Ordering {
-        if self.sign < 0 && other.sign < 0 { other.cmp(self) } else { self.cmp(other) }
+            FilterTest::Equals(operand) => operand.equals(value),
+            FilterTest::Compares(operand, results) => operand.order(value).map(|order| results.contains(&order)),
+        };
+        outcome.unwrap_or_else(|found| {
+            _ = mismatch.set(found);
+            false
+        })
     }
 }
 
 impl RecordCondition {
-    pub fn parse(text: &str) -> Result<RecordCondition, String> {
+    /// A relative time counts from `now_ms`.
+    pub fn parse(text: &str, now_ms: WallMillis) -> Result<RecordCondition, String> {
         let expected = "expected FIELD OPERATOR VALUE, such as 'amount > 100'. The operators are =, !=, <, \
                         <=, >, >=, ~, !~ and contains";
         // In a JSON pointer, a tilde before 0 or 1 is an escape.
@@ -194,9 +160,7 @@ impl RecordCondition {
         let found = OPERATORS.iter().filter_map(|row| Some((masked.find(row.0)?, row))).min_by_key(|(at, _)| *at);
         let (at, &(operator, test, is_negated)) = found.ok_or(expected)?;
         let (field, operand) = (text[..at].trim(), text[at + operator.len()..].trim());
-        let bare = ['"', '\'']
-            .into_iter()
-            .find_map(|quote| operand.strip_prefix(quote)?.strip_suffix(quote).filter(|inner| !inner.contains(quote)));
+        let bare = inside_quotes(operand);
         if field.is_empty() || bare.is_none() && (operand.is_empty() || operand.starts_with(['=', '<', '>', '~'])) {
             return Err(expected.into());
         }
@@ -217,7 +181,9 @@ impl RecordCondition {
             ("value", path) => ConditionPlace::Part(KeyOrValue::Value, steps(path)),
             _ => ConditionPlace::Part(KeyOrValue::Value, steps(field)),
         };
-        Ok(RecordCondition { place, test: FilterTest::parse(test, bare.unwrap_or(operand))?, is_negated })
+        // In a comparison, the quotes have a meaning.
+        let operand = bare.filter(|_| matches!(test, "" | "regex")).unwrap_or(operand);
+        Ok(RecordCondition { place, test: FilterTest::parse(test, operand, now_ms)?, is_negated })
     }
 
     /// The part that the condition is about; `None` for a header.
@@ -246,29 +212,41 @@ impl RecordCondition {
 
     /// `bytes` are those of [`RecordCondition::part`], as JSON if they have a schema. What is missing matches no test,
     /// and so every negated one.
-    pub(super) fn holds(&self, bytes: Option<&[u8]>, headers: &[Header]) -> bool {
+    pub(super) fn holds(&self, bytes: Option<&[u8]>, headers: &[Header]) -> Result<bool, TypeMismatch> {
+        let mismatch = OnceCell::new();
         let is_null = |value: &str| value == "null" && !matches!(self.test, FilterTest::Equals(_));
-        let holds_for = |value: &str| !is_null(value) && self.test.holds_for_json(value);
-        let is_hit = match (&self.place, bytes.map(str::from_utf8)) {
+        let holds_for = |value: &str| !is_null(value) && self.test.holds_for_json(value, &mismatch);
+        let is_hit = match (&self.place, bytes) {
             (ConditionPlace::Header(name), _) => {
                 let mut named = headers.iter().filter(|header| header.key == *name);
-                named.any(|header| self.test.holds(header.value.as_deref().unwrap_or_default()))
+                named.any(|header| self.test.holds(header.value.as_deref().unwrap_or_default(), &mismatch))
             }
             (ConditionPlace::Part(_, path), None) => path.is_empty() && holds_for("null"),
-            (ConditionPlace::Part(_, path), Some(Ok(text))) if path.is_empty() => {
-                self.test.holds(unquoted(text).as_bytes())
-            }
-            (ConditionPlace::Part(_, path), Some(Ok(text))) => any_at(text, path, &holds_for),
-            (ConditionPlace::Part(_, path), Some(Err(_))) => {
-                path.is_empty() && self.test.holds(bytes.unwrap_or_default())
+            (ConditionPlace::Part(_, path), Some(bytes)) if path.is_empty() => self.test.holds(bytes, &mismatch),
+            (ConditionPlace::Part(_, path), Some(bytes)) => {
+                str::from_utf8(bytes).is_ok_and(|text| any_at(text, path, &holds_for))
             }
         };
-        is_hit != self.is_negated
+        // `status != ok` is true of the number 500. Whether `amount != 99,50` is true of 99.5 is unknown.
+        let is_certain = is_hit || self.is_negated && matches!(&self.test, FilterTest::Equals(it) if it.is_word());
+        match mismatch.into_inner() {
+            Some(mismatch) if !is_certain => Err(mismatch),
+            _ => Ok(is_hit != self.is_negated),
+        }
+    }
+}
+
+/// The steps of a field name such as `customer.id`, or of a JSON pointer such as `/customer/id`.
+pub fn field_path(name: &str) -> Option<Vec<String>> {
+    match name {
+        "" => None,
+        _ if name.starts_with('/') => json_pointer(name),
+        _ => Some(name.split('.').map(str::to_owned).collect()).filter(|path: &Vec<_>| path.len() <= POINTER_DEPTH_MAX),
     }
 }
 
 /// The steps of a JSON pointer such as `/items/0`.
-pub fn json_pointer(text: &str) -> Option<Vec<String>> {
+fn json_pointer(text: &str) -> Option<Vec<String>> {
     let path = text.strip_prefix('/').filter(|path| path.split('/').count() <= POINTER_DEPTH_MAX)?;
     Some(path.split('/').map(|key| key.replace("~1", "/").replace("~0", "~")).collect())
 }
@@ -304,7 +282,6 @@ mod tests {
             ("day >= 2026", true),
             ("day > 2026", false),
             ("at > 1770318840000", true),
-            ("sku > 1000", false),
             ("price contains EUR", true),
             ("price > 1", false),
             ("net > 100", true),
@@ -315,16 +292,79 @@ mod tests {
             ("key !~ ^k", false),
             ("header.trace.id > 9", true),
         ] {
-            let condition = RecordCondition::parse(text).unwrap();
+            let condition = RecordCondition::parse(text, 0).unwrap();
             let bytes = condition.part().map(|part| if part == KeyOrValue::Key { "\"k-1\"" } else { value }.as_bytes());
-            assert_eq!(condition.holds(bytes, &headers), expected, "{text}");
+            assert_eq!(condition.holds(bytes, &headers), Ok(expected), "{text}");
+        }
+    }
+
+    /// Tests `x OPERATOR OPERAND` on `{"x":JSON}`, at 2026-02-05T20:00:00Z.
+    fn check(json: &str, comparison: &str) -> Result<bool, String> {
+        let condition = RecordCondition::parse(&format!("x {comparison}"), 1_770_321_600_000)?;
+        condition.holds(Some(format!(r#"{{"x":{json}}}"#).as_bytes()), &[]).map_err(|why| why.to_string())
+    }
+
+    #[test]
+    fn numbers_and_times_are_read_as_they_are_printed() {
+        let at = r#""2026-02-05T19:14:00Z""#;
+        for (json, holding, failing) in [
+            ("12.5", "< 1,000", "> 1,000"),
+            ("-1000.5", "= -1,000.50", "!= -1,000.50"),
+            ("9223372036854775807", "> 9,223,372,036,854,775,806", "= 9223372036854775806"),
+            (r#""12.50""#, "= 12.5", "= '12.5'"),
+            (r#""1000""#, "= 1,000", "= 1e3"),
+            (r#""1,250.00""#, "> 200", "< 200"),
+            (r#""01234""#, "!= 1234", "= a1234"),
+            (r#""123""#, "< 'abc'", "= 12-3"),
+            ("500", "!= ok", "= null"),
+            (at, "> -1h", "> -45m"),
+            (at, "< now", "> 45 min 1 s ago"),
+            (at, "= 2026-02-05 19:14:00.000", "> 2026-02-05 19:14"),
+            (at, "= 1770318840", "> @1770318840000"),
+            (at, "< 2026-02-05 19:15 UTC", "< 2026-02-05 20:14 +01:00"),
+            (r#""2026-02-05T19:14:00.000001""#, "> 2026-02-05 19:14:00", "> +1h"),
+            (r#""1959-12-31""#, "< 1960-01-01", "> -1h"),
+            (r#""19:14:00.250""#, "> 9:00", "= 19:14"),
+            ("1770318840", "= 2026-02-05 19:14", "< -1h"),
+            ("1770318840.5", "> 2026-02-05 19:14", "> 2026-02-06"),
+            ("1770318840000", "> -1h", "> -45m"),
+            (r#""1770318840000000""#, "= 2026-02-05T19:14:00Z", "< 2026-02"),
+            ("1770318840000000001", "> 2026-02-05 19:14", "!= 2026-02-05 19:14:00.000000001"),
+            (r#"{"name":"M\u00fcller \"\ud83d\ude00\" a\/b"}"#, r#"contains MÜLLER "😀" a/b"#, "!~ M.ller"),
+            (r#"["\\u00fc"]"#, "contains u00fc", "contains ü"),
+        ] {
+            assert_eq!([check(json, holding), check(json, failing)], [Ok(true), Ok(false)], "{json}");
+        }
+    }
+
+    #[test]
+    fn what_cannot_be_compared_gets_a_message() {
+        for (json, comparison, expected) in [
+            ("5000", "< 99,50", "the number 99,50 is ambiguous"),
+            ("5000", "< 0,500", "ambiguous"),
+            ("5000", "< 1.000,50", "ambiguous"),
+            ("5000", "< 1 000", "ambiguous"),
+            ("5000", "< '99,50'", "with the number 5000"),
+            ("99.5", "= 99,50", "with the number 99.5"),
+            (r#""99.50""#, "!= 99,50", "with the number 99.50"),
+            (r#""12.50""#, "> $100", "with the number 12.50"),
+            ("12.5", "> -1h", "with the number 12.5"),
+            (r#""2026-02-05""#, "> 2026-02-30", "not a valid time"),
+            (r#""2026-02-05""#, "< 'yesterday'", "with the time 2026-02-05"),
+            (r#""2026-02-05""#, "> 20260101", "with the time"),
+            (r#""2026-02-05""#, "= 05.02.2026", "with the time"),
+            (r#""Feb 5, 2026""#, "> -1h", "with the text"),
+            (r#""ABCD-1""#, "> 1000", "with the text"),
+        ] {
+            let why = check(json, comparison).unwrap_err();
+            assert!(why.contains(expected), "{json} {comparison}: {why}");
         }
     }
 
     #[test]
     fn what_would_silently_match_nothing_is_rejected() {
         for text in ["amount", "> 1", "a =", "a <> 1", "a => 1", "a = 1 and b = 2", "a = 'x' OR a = 'y'", "a ~ ("] {
-            assert!(RecordCondition::parse(text).is_err(), "{text}");
+            assert!(RecordCondition::parse(text, 0).is_err(), "{text}");
         }
     }
 }

@@ -90,13 +90,12 @@ fn partitioner_warning(
     count: PartitionIndex,
     sample: &BTreeSet<(Vec<u8>, PartitionIndex)>,
 ) -> Option<String> {
-    let hits =
-        |by: Partitioner| sample.iter().filter(|(key, partition)| by.partition(key, count) == *partition).count();
-    let (all, missed) = (sample.len(), sample.len() - hits(chosen));
+    let all = sample.len();
+    let missed = all - chosen.hits(sample, count);
     if missed * 3 < all || missed < 3 {
         return None;
     }
-    let remedy = match Partitioner::ALL.into_iter().find(|other| hits(*other) * 10 >= all * 9) {
+    let remedy = match Partitioner::detect(sample, count) {
         Some(other) => format!("The topic's producers seem to use {0}: add --partitioner {0}", other.name()),
         None => "Partitions may have been added, or the topic's producers use a custom partitioner".to_owned(),
     };

@@ -7,6 +7,8 @@ use std::borrow::Cow;
 
 use serde::de::IgnoredAny;
 
+use ottla_base::phrases::is_deceptive;
+
 /// A line feed and the blanks of the deepest level. What lies deeper stays on its line.
 const INDENT: &str = "\n                                                                ";
 const DEPTH_MAX: usize = INDENT.len() / 2;
@@ -103,6 +105,66 @@ pub fn unquoted(value: &str) -> Cow<'_, str> {
     }
 }
 
+/// JSON with `\u00fc` written as `ü` and `\/` as `/`, which is still the same JSON. The escapes of quotes, backslashes
+/// and invisible characters stay. Any other text is returned unchanged.
+pub fn readable(text: &str) -> Cow<'_, str> {
+    let has_escapes = may_have_escapes(text) && (text.contains("\\u") || text.contains("\\/"));
+    if !has_escapes || serde_json::from_str::<IgnoredAny>(text).is_err() {
+        return text.into();
+    }
+    replace_escapes(text, |c| !is_deceptive(c) && c != '"' && c != '\\').into()
+}
+
+/// True if `is_hit` says so of the bytes, of their [`readable`] form, or of the text that all their escapes stand for.
+pub(super) fn any_spelling(bytes: &[u8], is_hit: impl Fn(&[u8]) -> bool) -> bool {
+    let escaped = || Some(bytes).filter(|bytes| bytes.contains(&b'\\')).and_then(|bytes| str::from_utf8(bytes).ok());
+    is_hit(bytes)
+        || escaped()
+            .filter(|text| may_have_escapes(text))
+            .is_some_and(|text| is_hit(replace_escapes(text, |_| true).as_bytes()) || is_hit(readable(text).as_bytes()))
+}
+
+fn may_have_escapes(text: &str) -> bool {
+    text.trim_ascii_start().starts_with(['{', '[', '"'])
+}
+
+fn replace_escapes(mut rest: &str, is_replaced: impl Fn(char) -> bool) -> String {
+    let mut text = String::with_capacity(rest.len());
+    while let Some(at) = rest.find('\\') {
+        text.push_str(&rest[..at]);
+        let escape = leading_escape(&rest[at..]);
+        let end = at + escape.map_or(1, |(_, length)| length);
+        match escape {
+            Some((c, _)) if is_replaced(c) => text.push(c),
+            _ => text.push_str(&rest[at..end]),
+        }
+        rest = &rest[end..];
+    }
+    text + rest
+}
+
+/// The character and the length of the escape that begins `text`. Half a surrogate pair has none.
+fn leading_escape(text: &str) -> Option<(char, usize)> {
+    let unit = |at: usize| {
+        let digits = text.get(at..at + 6)?.strip_prefix("\\u").filter(|digits| !digits.starts_with('+'))?;
+        u16::from_str_radix(digits, 16).ok()
+    };
+    let c = match text.as_bytes().get(1)? {
+        b'u' => {
+            let c = char::decode_utf16([unit(0)?].into_iter().chain(unit(6))).next()?.ok()?;
+            return Some((c, 6 * c.len_utf16()));
+        }
+        b'n' => '\n',
+        b'r' => '\r',
+        b't' => '\t',
+        b'b' => '\u{8}',
+        b'f' => '\u{c}',
+        sign @ (b'"' | b'\\' | b'/') => char::from(*sign),
+        _ => return None,
+    };
+    Some((c, 2))
+}
+
 impl<'a> JsonTokens<'a> {
     /// Searches the next value, and passes it unless it has a hit.
     fn value_has(&mut self, path: &[String], is_hit: &dyn Fn(&str) -> bool) -> bool {
@@ -195,6 +257,14 @@ mod tests {
 }"#;
         assert_eq!(indented(text).as_deref(), Some(expected));
         assert_eq!(["7", "{", "[1,]", "{} {}", "{'a':1}", ""].map(indented), [const { None }; 6]);
+    }
+
+    #[test]
+    fn only_needless_escapes_are_replaced() {
+        assert_eq!(readable(r#"{"M\u00FCller":"\ud83d\ude00 a\/b"}"#), r#"{"Müller":"😀 a/b"}"#);
+        for kept in [r#"["\\u00fc \u0022 \u005c \u202e \u000a \n \ud83d"]"#, r"[INFO] \u00fc", r"C:\u00fc"] {
+            assert_eq!(readable(kept), kept);
+        }
     }
 
     #[test]

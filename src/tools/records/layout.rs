@@ -21,7 +21,7 @@ pub struct LineLayout {
     pub(super) value_decoder: FieldDecoder,
     pub(super) header_decoder: FieldDecoder,
     /// Control characters and bytes that are not UTF-8 are written as escapes.
-    is_terminal: bool,
+    pub(super) is_terminal: bool,
     /// Tabs and line feeds are not among those.
     pub(super) keeps_line_breaks: bool,
 }

@@ -4,10 +4,13 @@
 //! ```text
 //!  producing   input_lines ─> line_format, kafka_lines, json_line ─> encoding, input_checks ─> producer
 //!  consuming   ranges, latest, lookup ─> the client's readers ─> printer ─> decoding, filter ─> layout, json_line
-//!  schemas     schema_loader loads them for encoding and decoding
+//!  tables      csv
+//!  comparing   filter ─> operand ─> scalar
+//!  schemas     schema_loader loads them for encoding and decoding; proto_decoder reads Protobuf without a schema ID
 //! ```
 
 mod consuming;
+mod csv;
 mod decoding;
 mod encoding;
 mod filter;
@@ -22,20 +25,24 @@ mod latest;
 mod layout;
 mod line_format;
 mod lookup;
+mod operand;
 mod partitioner;
 mod position;
 mod printer;
 mod producer;
 mod producing;
+mod proto_decoder;
 mod ranges;
 mod record;
+mod scalar;
 mod schema_loader;
 mod stop;
 
 pub use consuming::{ConsumeEnd, Consumption};
+pub use csv::CsvLayout;
 pub use decoding::{DecodedField, RecordView};
 pub use encoding::{PartSchema, RecordEncoder};
-pub use filter::{FilterTest, KeyOrValue, RecordCondition, json_pointer};
+pub use filter::{FilterTest, KeyOrValue, RecordCondition, field_path};
 pub use input_checks::InputChecks;
 pub use input_lines::{InputLines, LineRules};
 pub use json_line::{write_decoded_line, write_json_line};
@@ -45,11 +52,13 @@ pub use key_sample::KeySample;
 pub use layout::{LineLayout, PrintedColumn};
 pub use line_format::{LineFormat, LineMeaning};
 pub use lookup::{JsonKeys, KeyForms, KeyLookup};
+pub use operand::{Operand, TypeMismatch};
 pub use partitioner::Partitioner;
 pub use position::LogPosition;
 pub use printer::{PrintFormat, RecordPrinter};
 pub use producer::{ProduceFailure, RefusalReport, TopicProducer, created_topic};
 pub use producing::{LineHandling, produce_lines};
+pub use proto_decoder::{ProtoDecoder, is_binary};
 pub use ranges::{RangePlan, RangeStart};
 pub use record::{OutgoingRecord, ShownRecord};
 pub use schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader, check_rules, id_in};

@@ -1,5 +1,7 @@
 //! The hashes by which the common clients choose the partition of a key. Pure.
 
+use std::collections::BTreeSet;
+
 use ottla_base::ids::PartitionIndex;
 use ottla_client::partition_of;
 
@@ -29,6 +31,16 @@ impl Partitioner {
 
     pub fn name(self) -> &'static str {
         ["murmur2", "crc32", "fnv1a"][self as usize]
+    }
+
+    /// The partitioner that has placed nine in ten of these keys in their partitions, if there is one.
+    pub fn detect(sample: &BTreeSet<(Vec<u8>, PartitionIndex)>, count: PartitionIndex) -> Option<Partitioner> {
+        Partitioner::ALL.into_iter().find(|partitioner| partitioner.hits(sample, count) * 10 >= sample.len() * 9)
+    }
+
+    /// How many of these keys are in the partition that it selects.
+    pub(super) fn hits(self, sample: &BTreeSet<(Vec<u8>, PartitionIndex)>, count: PartitionIndex) -> usize {
+        sample.iter().filter(|(key, partition)| self.partition(key, count) == *partition).count()
     }
 
     /// The partition of `key` among `count`.

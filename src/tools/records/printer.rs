@@ -1,15 +1,18 @@
 //! Writes records to an output, and counts them.
 
+use std::borrow::Cow;
 use std::io::{self, ErrorKind, Write};
 use std::ops::ControlFlow;
 
+use super::csv::CsvLayout;
 use super::decoding::{DecodingState, RecordView};
 use super::filter::KeyOrValue;
 use super::json_line::write_viewed_line;
+use super::json_text::readable;
 use super::layout::LineLayout;
 use super::record::ShownRecord;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_schemas::JsonStyle;
+use ottla_schemas::{Framed, JsonStyle};
 
 /// What a pipe holds.
 const BUFFER_BYTES: usize = 64 << 10;
@@ -17,6 +20,8 @@ const BUFFER_BYTES: usize = 64 << 10;
 /// How a record is printed.
 pub enum PrintFormat {
     Json,
+    /// The rows only. The caller writes the header.
+    Csv(CsvLayout),
     Text(Box<LineLayout>),
 }
 
@@ -25,6 +30,8 @@ pub struct RecordPrinter {
     pub view: Option<RecordView>,
     /// In a text, a schema ID follows its key or value after this.
     pub id_separator: Option<String>,
+    /// Is called with a hint at the first record that is printed with its schema ID, as it is stored.
+    pub on_serialized: Option<fn(&str)>,
     /// The sorted positions of the only records to print, and how many of them have come.
     pub(super) selection: Option<(Vec<(PartitionIndex, Offset)>, usize)>,
     format: PrintFormat,
@@ -54,6 +61,7 @@ impl RecordPrinter {
         RecordPrinter {
             view: None,
             id_separator: None,
+            on_serialized: None,
             selection: None,
             unmatched: 0,
             format,
@@ -123,9 +131,21 @@ impl RecordPrinter {
     }
 
     fn write(&mut self, record: &ShownRecord<'_>) -> Result<(), String> {
-        let PrintFormat::Text(layout) = &self.format else {
-            write_viewed_line(&mut self.buffer, record, self.view.as_ref());
-            return Ok(());
+        if let Some(hint) = self.on_serialized.take_if(|_| has_schema_id(record)) {
+            hint("these records seem to be serialized with a schema; add --decode to print them as JSON");
+        }
+        let layout = match &self.format {
+            PrintFormat::Text(layout) => layout,
+            PrintFormat::Json => {
+                write_viewed_line(&mut self.buffer, record, self.view.as_ref());
+                return Ok(());
+            }
+            PrintFormat::Csv(layout) => {
+                let decoded = |part| self.view.as_ref().map_or(record.part(part), |view| view.bytes(record, part));
+                let [key, value] = KeyOrValue::BOTH.map(decoded);
+                layout.write(&mut self.buffer, &ShownRecord { key, value, ..*record });
+                return Ok(());
+            }
         };
         let Some(view) = &mut self.view else { return layout.write(&mut self.buffer, record) };
         for part in
@@ -146,15 +166,31 @@ impl RecordPrinter {
         }
         // A null has the column of a schema ID too.
         let null = self.id_separator.as_ref().map(|separator| format!("{0}{separator}{0}", layout.null));
+        let is_for_people = layout.is_terminal && view.style == JsonStyle::Readable;
         let [key, value] = KeyOrValue::BOTH.map(|part| match view.decodes[part as usize] {
-            true => view.bytes(record, part).or(null.as_deref().map(str::as_bytes)),
-            false => record.part(part),
+            true if is_for_people => view.bytes(record, part).map(without_escapes),
+            true => view.bytes(record, part).or(null.as_deref().map(str::as_bytes)).map(Cow::Borrowed),
+            false => record.part(part).map(Cow::Borrowed),
         });
-        layout.write(&mut self.buffer, &ShownRecord { key, value, ..*record })
+        layout.write(&mut self.buffer, &ShownRecord { key: key.as_deref(), value: value.as_deref(), ..*record })
     }
 
     fn write_buffer(&mut self) -> io::Result<()> {
         self.output.write_all(&self.buffer)?;
         self.output.flush()
+    }
+}
+
+fn has_schema_id(record: &ShownRecord<'_>) -> bool {
+    KeyOrValue::BOTH.into_iter().any(|part| {
+        let framed = record.part(part).and_then(|data| Framed::parse(data, record.schema_header(part)).ok());
+        framed.is_some_and(|framed| framed.is_deliberate())
+    })
+}
+
+fn without_escapes(bytes: &[u8]) -> Cow<'_, [u8]> {
+    match str::from_utf8(bytes).map(readable) {
+        Ok(Cow::Owned(text)) => text.into_bytes().into(),
+        _ => bytes.into(),
     }
 }

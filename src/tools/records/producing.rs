@@ -66,7 +66,7 @@ async fn push_lines(
                 line.and_then(|line| format.parse(line)).map_err(|why| at(lines.number(), why))?;
             match &mut encoder {
                 Some(encoder) => encoder.encode(&mut record, notes).await.map_err(|why| at(lines.number(), why))?,
-                None if notes.iter().any(|note| note.schema.is_some()) => {
+                None if notes.iter().any(|note| note.schema.is_some() || note.message.is_some()) => {
                     return Err(at(
                         lines.number(),
                         "this input line holds a record that `ottla consume` decoded with a schema; add --encode to \

@@ -18,7 +18,7 @@ use ottla_schemas::{
 /// Most schemas that one refers to, directly or not.
 const REFERENCED_MAX: usize = 1000;
 /// Enough for the largest record that a broker accepts by default many times over.
-const STEPS_MAX: u64 = 10 * WorkBudget::STEPS_DEFAULT;
+pub(super) const STEPS_MAX: u64 = 10 * WorkBudget::STEPS_DEFAULT;
 
 /// A registry, or the reason why none is known. That reason is an error only when a schema is needed.
 #[derive(Clone)]

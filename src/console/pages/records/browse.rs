@@ -27,7 +27,8 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         Ok(None) => list(&visit, count).await,
         Err(failure) => Err(failure),
     };
-    let (page, form) = (records_page(&visit), choice_form(&visit, count));
+    let page = records_page(&visit);
+    let form = Box::pin(choice_form(&visit, count)).await;
     match list {
         Ok(list) => page.body(html! { (form) (list) }).show(),
         Err(failure) if failure.status == 403 => Err(failure),
@@ -46,7 +47,7 @@ async fn list(visit: &Visit, count: usize) -> Result<Markup, PageFailure> {
         (_, "") => ScanOrder::OldestFirst,
         _ => order,
     };
-    let sieve = RecordSieve::new(visit, &client, &visit.parameters[0], None).await?;
+    let sieve = RecordSieve::for_list(visit, &client, None).await?;
     let mut scan = RecordScan::new(&sieve, &selection.ranges, direction, PAGE.rows, make_row);
     let mut rows = scan.collect(PAGE).await?;
     if direction != order {

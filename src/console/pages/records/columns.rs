@@ -6,7 +6,7 @@ use std::cell::OnceCell;
 
 use parking_lot::Mutex;
 
-use ottla_tools::records::json_pointer;
+use ottla_tools::records::field_path;
 use ottla_tools::records::json_text::{any_at, is_json, members};
 
 pub(super) const COLUMNS_MAX: usize = 12;
@@ -22,15 +22,6 @@ pub(super) struct FieldColumns {
     chosen: Vec<(String, Vec<String>)>,
     /// The number of values that were sampled, and their fields in the order in which they were found.
     found: Mutex<(usize, Vec<String>)>,
-}
-
-/// The steps of a field name such as `customer.id`, or of a JSON pointer such as `/customer/id`.
-pub(super) fn field_path(name: &str) -> Option<Vec<String>> {
-    match name {
-        "" => None,
-        _ if name.starts_with('/') => json_pointer(name),
-        _ => json_pointer(&format!("/{}", escaped(name).replace('.', "/"))),
-    }
 }
 
 impl FieldColumns {

@@ -5,6 +5,7 @@ use maud::{Markup, html};
 use super::columns::{COLUMNS_MAX, FieldColumns};
 use super::filter::{CONDITIONS, PLACES, TESTS, is_condition};
 use super::formats::PartFormat;
+use super::protobuf;
 use super::selection::{MERGED_MAX, chosen_link, records_link};
 use crate::kit::forms::{field, hidden};
 use crate::kit::parts::{Tone, banner, icon, name};
@@ -30,6 +31,8 @@ pub(super) fn records_page(visit: &Visit) -> ConsolePage {
             details.dropdown {
                 summary.button { "Download" }
                 div.card {
+                    a href=(download.clone().with("format", "csv")) aria-describedby="hint-csv" { "CSV" }
+                    small #hint-csv { "For a spreadsheet, with the columns that are selected here" }
                     a href=(download.clone().with("decode", true)) aria-describedby="hint-decoded" { "Decoded" }
                     small #hint-decoded {
                         "Matching records of the selected partitions as JSON Lines, decoded as shown here"
@@ -44,15 +47,21 @@ pub(super) fn records_page(visit: &Visit) -> ConsolePage {
 }
 
 /// The form that chooses the records of a topic with `count` partitions, and how they are shown.
-pub(super) fn choice_form(visit: &Visit, count: usize) -> Markup {
+pub(super) async fn choice_form(visit: &Visit, count: usize) -> Markup {
     let (topic, cause) = (&*visit.parameters[0], visit.text("cause"));
     let unfiltered = records_link(visit, topic, &[]);
     let partitions = (0..count).map(|partition| (partition.to_string(), partition.to_string()));
     let partition = field(visit, "partition", "Partition");
+    let mut protobuf_fields = Vec::new();
+    for part in KeyOrValue::BOTH {
+        protobuf_fields.push(protobuf::fields(visit, part).await);
+    }
+    let secondary = ["partition", "from", "until", "zone"].into_iter().chain(PartFormat::PARAMETERS);
+    let used_count = secondary.filter(|name| !visit.text(name).is_empty()).count();
     html! {
         form.card.padded.choice role="search" aria-label="Records" action=(visit.link(&["topics", topic, "records"])) {
             (conditions(visit, 0))
-            div.filters {
+            div.filters.options {
                 @if count > MERGED_MAX {
                     (partition.initial("0").number())
                 } @else if count > 1 {
@@ -69,10 +78,16 @@ pub(super) fn choice_form(visit: &Visit, count: usize) -> Markup {
                 @for kept in ["cause", "columns"] {
                     @if !visit.text(kept).is_empty() { (hidden(kept, visit.text(kept))) }
                 }
+                @for fields in protobuf_fields { (fields) }
                 div.row {
                     button { "Apply" }
                     @if chosen_link(visit, &[]).with("order", "").parameters() != unfiltered.parameters() {
                         a.button.quiet href=(unfiltered) { "Clear" }
+                    }
+                    // On a phone, the style sheet hides the other fields until this is checked.
+                    label.check.more-filters {
+                        input type="checkbox";
+                        span { "More filters" @if used_count > 0 { " (" (used_count) " in use)" } }
                     }
                 }
             }
@@ -135,7 +150,7 @@ fn conditions(visit: &Visit, at: usize) -> Markup {
             (field(visit, place, &place_label).select(PLACES))
             (field(visit, named, &name_label).placeholder("Field or header name").suggestions("fields").text())
             (field(visit, test, &test_label).select(TESTS))
-            (field(visit, text, &text_label).placeholder("Text or number").search())
+            (field(visit, text, &text_label).placeholder("Text, number or time").search())
         }
         (conditions(visit, at + 1))
     };

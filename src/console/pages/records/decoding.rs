@@ -10,11 +10,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::formats::PartFormat;
+use super::protobuf::decoder_of;
 use crate::kit::{Link, PageFailure, Visit};
 use ottla_records::Record;
 use ottla_registry::{FoundSchema, Framed, RegistrySnapshot, SchemaRef, SchemaWorker};
-use ottla_schemas::{JsonStyle, SchemaType};
-use ottla_tools::records::KeyOrValue;
+use ottla_schemas::{JsonStyle, SchemaType, WorkBudget};
+use ottla_tools::records::{KeyOrValue, ProtoDecoder};
 use ottla_web::WebError;
 
 /// Records are shown without their schemas rather than late.
@@ -27,6 +28,9 @@ type SchemaLookup = Result<Arc<FoundSchema>, WebError>;
 pub(super) struct PartDecoder {
     /// Of the key and the value.
     pub formats: [PartFormat; 2],
+    /// For a part whose format is `Protobuf`: its decoder, or why there is none.
+    pub proto_decoders: [Option<Result<ProtoDecoder, String>>; 2],
+    text_bytes_max: usize,
     topic: String,
     /// `None` in a cluster without schemas.
     schemas: Result<Option<RegistrySnapshot>, String>,
@@ -82,7 +86,19 @@ impl PartDecoder {
                 Err("the schema registry is still loading, or the topic that stores the schemas is unavailable".into())
             }
         };
-        Ok(PartDecoder { formats, topic: topic.to_owned(), schemas, known: Mutex::default() })
+        let mut proto_decoders = [None, None];
+        for part in KeyOrValue::BOTH.into_iter().filter(|part| formats[*part as usize] == PartFormat::Protobuf) {
+            proto_decoders[part as usize] = Some(Box::pin(decoder_of(visit, part)).await);
+        }
+        let text_bytes_max = visit.record_bytes_max();
+        Ok(PartDecoder {
+            formats,
+            proto_decoders,
+            text_bytes_max,
+            topic: topic.to_owned(),
+            schemas,
+            known: Mutex::default(),
+        })
     }
 
     /// `None` for null.
@@ -98,7 +114,7 @@ impl PartDecoder {
         worker: &mut SchemaWorker,
     ) -> Option<DecodedPart> {
         let (stored, format) = (stored_part(record, part)?, self.formats[part as usize]);
-        if !matches!(format, PartFormat::Auto | PartFormat::Schema) {
+        if !matches!(format, PartFormat::Auto | PartFormat::Schema | PartFormat::Protobuf) {
             return Some(match format.text(stored) {
                 Ok(bytes) => DecodedPart { bytes, format, schema: None, message: None, failure: None },
                 Err(why) => DecodedPart::stored(stored, Some(why)),
@@ -108,7 +124,23 @@ impl PartDecoder {
         if format == PartFormat::Schema && decoded.schema.is_none() {
             decoded.failure.get_or_insert_with(|| "the data does not carry the ID of a registered schema".into());
         }
-        Some(decoded)
+        match &self.proto_decoders[part as usize] {
+            Some(decoder) if decoded.schema.is_none() && decoded.failure.is_none() => {
+                let decoder = decoder.as_ref().map_err(String::clone);
+                let read = decoder.and_then(|decoder| self.decode_protobuf(style, decoder, stored));
+                Some(read.unwrap_or_else(|why| DecodedPart::stored(stored, Some(why))))
+            }
+            _ => Some(decoded),
+        }
+    }
+
+    fn decode_protobuf(&self, style: JsonStyle, decoder: &ProtoDecoder, data: &[u8]) -> Result<DecodedPart, String> {
+        let mut json = String::new();
+        let mut budget = WorkBudget::new(WorkBudget::STEPS_DEFAULT);
+        budget.limit_text(self.text_bytes_max);
+        decoder.decode(style, data, &mut json, &mut budget).map_err(|why| format!("{:.500}", why.0))?;
+        let message = Some(decoder.message.clone());
+        Ok(DecodedPart { bytes: json.into(), format: PartFormat::Protobuf, schema: None, message, failure: None })
     }
 
     /// With the schema that the data names, whichever decoder is chosen.

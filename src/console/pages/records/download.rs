@@ -1,5 +1,5 @@
-//! Downloads: the chosen records as the lines of `ottla consume --json`, raw or decoded, and the bytes of one key or
-//! value.
+//! Downloads: the chosen records as the lines of `ottla consume --json`, raw or decoded, or as CSV, and the bytes of
+//! one key or value.
 //!
 //! Invariant: a download has every record that it names, or it fails visibly. HTTP/1.0, which nginx speaks by
 //! default, shows a failure only by a missing part of the announced length, so the records are then read twice.
@@ -21,7 +21,7 @@ use super::window::{ScanOrder, ScannedRecord};
 use crate::kit::{PageAnswer, PageFailure, PageOutcome, Visit};
 use ottla_registry::{SchemaRef, SchemaWorker};
 use ottla_tools::records::json_text::is_json;
-use ottla_tools::records::{DecodedField, KeyOrValue, ShownRecord, write_decoded_line};
+use ottla_tools::records::{CsvLayout, DecodedField, KeyOrValue, ShownRecord, write_decoded_line};
 
 const CHUNK: ScanLimits = ScanLimits { rows: 10_000, bytes: 1, time: Duration::ZERO };
 /// A record, its line with up to six bytes for each byte, and the spare capacity of that.
@@ -38,8 +38,14 @@ struct RangeDownload {
     scan: Option<RecordScan<ScannedRecord>>,
     /// Read, and not yet written.
     pending: VecDeque<ScannedRecord>,
-    decodes: bool,
+    format: Arc<DownloadFormat>,
     has_begun: bool,
+}
+
+enum DownloadFormat {
+    Raw,
+    Decoded,
+    Csv(CsvLayout),
 }
 
 pub(super) async fn lines(visit: Visit) -> PageOutcome {
@@ -49,23 +55,41 @@ pub(super) async fn lines(visit: Visit) -> PageOutcome {
     if let Some(why) = selection.failures.pop() {
         return Err(PageFailure::new(503, why));
     }
+    let is_csv = match visit.text("format") {
+        "" | "jsonl" => false,
+        "csv" => true,
+        _ => return Err(PageFailure::invalid("The URL has an invalid 'format' parameter: expected csv or jsonl")),
+    };
+    let extension = if is_csv { "csv" } else { "jsonl" };
     let name = match Vec::from_iter(selection.ranges.keys())[..] {
-        [partition] if count > 1 => format!("{topic}-{partition}.jsonl"),
-        _ => format!("{topic}.jsonl"),
+        [partition] if count > 1 => format!("{topic}-{partition}.{extension}"),
+        _ => format!("{topic}.{extension}"),
     };
     selection.ranges.retain(|_, range| !range.is_empty());
     let sieve = RecordSieve::new(&visit, &client, topic, filter).await?;
+    let format = Arc::new(match visit.flag("decode") {
+        _ if is_csv => DownloadFormat::Csv(CsvLayout::new(&sieve.columns.names(), false)),
+        true => DownloadFormat::Decoded,
+        false => DownloadFormat::Raw,
+    });
+    if !matches!(*format, DownloadFormat::Raw)
+        && let Some(why) = sieve.decoder.proto_decoders.iter().flatten().find_map(|decoder| decoder.as_ref().err())
+    {
+        return Err(PageFailure::invalid(format!("Cannot decode the records as Protobuf: {why}")));
+    }
+    let header = if let DownloadFormat::Csv(layout) = &*format { Some(Bytes::from(layout.header())) } else { None };
     let begin = || {
         Box::new(RangeDownload {
             sieve: Arc::clone(&sieve),
             later: selection.ranges.clone(),
             scan: None,
             pending: VecDeque::new(),
-            decodes: visit.flag("decode"),
+            format: Arc::clone(&format),
             has_begun: false,
         })
     };
-    let length = if visit.has_chunks { None } else { Some(begin().length().await?) };
+    let length =
+        if visit.has_chunks { None } else { Some(begin().length().await? + header.as_ref().map_or(0, Bytes::len)) };
     let mut download = begin();
     // A refusal is to be a page, and not a download that fails.
     let first = download.chunk().await?;
@@ -73,7 +97,11 @@ pub(super) async fn lines(visit: Visit) -> PageOutcome {
         let chunk = download.chunk().await.map_err(|failure| failure.message)?;
         Ok(chunk.map(|chunk| (chunk, (download, permit))))
     });
-    Ok(PageAnswer::Download { name, length, chunks: stream::iter(first.map(Ok)).chain(rest).boxed() })
+    Ok(PageAnswer::Download {
+        name,
+        length,
+        chunks: stream::iter(header.into_iter().chain(first).map(Ok)).chain(rest).boxed(),
+    })
 }
 
 pub(super) async fn bytes(visit: Visit) -> PageOutcome {
@@ -90,18 +118,26 @@ pub(super) async fn bytes(visit: Visit) -> PageOutcome {
     Ok(PageAnswer::Download { name, length, chunks: chunks.boxed() })
 }
 
-/// The key and the value are decoded if there is a `worker`.
 fn write_line(
     out: &mut Vec<u8>,
     record: &ScannedRecord,
     sieve: &RecordSieve,
-    mut worker: Option<&mut SchemaWorker>,
+    format: &DownloadFormat,
+    worker: &mut SchemaWorker,
 ) -> Result<(), PageFailure> {
     let named = || format!("The record at offset {} of partition {}", record.offset, record.partition);
     let content = record.content.as_ref().ok_or_else(|| too_large(&named(), sieve))?;
-    let parts = KeyOrValue::BOTH.map(|part| sieve.decoder.decode(content, part, worker.as_deref_mut()?));
+    let parts = match format {
+        DownloadFormat::Raw => [None, None],
+        _ => KeyOrValue::BOTH.map(|part| sieve.decoder.decode(content, part, worker)),
+    };
     let shown = ShownRecord::new(&sieve.topic, record.partition, &record.batch, content);
-    write_decoded_line(out, &shown, |part| parts[part as usize].as_ref().map(line_field));
+    if let DownloadFormat::Csv(layout) = format {
+        let [key, value] = parts.each_ref().map(|part| part.as_ref().map(|part| &part.bytes[..]));
+        layout.write(out, &ShownRecord { key, value, ..shown });
+    } else {
+        write_decoded_line(out, &shown, |part| parts[part as usize].as_ref().map(line_field));
+    }
     Ok(())
 }
 
@@ -113,7 +149,7 @@ fn line_field(decoded: &DecodedPart) -> DecodedField<'_> {
     let schema = decoded.schema.as_ref().map(|schema| SchemaRef::Id(schema.id));
     let json = |json| DecodedField::Json { json, schema, message: decoded.message.clone() };
     match decoded.format {
-        PartFormat::Schema | PartFormat::Int | PartFormat::Long => json(text),
+        PartFormat::Schema | PartFormat::Protobuf | PartFormat::Int | PartFormat::Long => json(text),
         // JSON has no number for NaN or infinity.
         PartFormat::Double if text.ends_with(|last: char| last.is_ascii_digit()) => json(text),
         PartFormat::Json if !is_json(text) => json(text.trim_ascii()),
@@ -137,13 +173,15 @@ impl RangeDownload {
             let Some(records) = self.read().await? else { return Ok(None) };
             self.pending = records.into();
         }
-        let (sieve, mut pending, decodes) = (Arc::clone(&self.sieve), std::mem::take(&mut self.pending), self.decodes);
+        let sieve = Arc::clone(&self.sieve);
+        let format = Arc::clone(&self.format);
+        let mut pending = std::mem::take(&mut self.pending);
         let written = self.sieve.registry.work_in_turn(move |worker| {
             let mut lines = Vec::new();
             while lines.len() < CHUNK_BYTES
                 && let Some(record) = pending.pop_front()
             {
-                write_line(&mut lines, &record, &sieve, decodes.then_some(&mut *worker))?;
+                write_line(&mut lines, &record, &sieve, &format, worker)?;
             }
             lines.shrink_to_fit();
             Ok::<_, PageFailure>((lines, pending))

@@ -2,14 +2,16 @@
 //!
 //! Invariants: a test takes time in proportion to the bytes that it looks at. Numbers are compared digit by digit.
 
+use std::cell::OnceCell;
+
 use bytes::Bytes;
 use regex::bytes::Regex;
 
-use super::columns::field_path;
+use ottla_base::ids::WallMillis;
 use ottla_records::Header;
 use ottla_schemas::JsonStyle;
 use ottla_tools::records::json_text::any_at;
-use ottla_tools::records::{FilterTest, KeyOrValue};
+use ottla_tools::records::{FilterTest, KeyOrValue, TypeMismatch, field_path};
 use ottla_tools::redrive::LetterOrigin;
 
 const TEXT_BYTES_MAX: usize = 1024;
@@ -41,6 +43,8 @@ pub(super) struct RecordFilter {
     conditions: Vec<FilterCondition>,
     /// The id of the cause of a dead letter.
     cause: Option<u64>,
+    /// The exact bytes of the key, whichever decoder is chosen.
+    pub stored_key: Option<Bytes>,
 }
 
 #[derive(Clone, Debug)]
@@ -66,32 +70,48 @@ pub(super) fn is_condition([text, place, name, _]: [&str; 4]) -> bool {
 
 impl RecordFilter {
     /// The filter of the parameters in [`CONDITIONS`], and of `cause`; `None` if they ask for nothing.
-    pub(super) fn parse<'a>(given: impl Fn(&str) -> &'a str) -> Result<Option<RecordFilter>, String> {
+    pub(super) fn parse<'a>(
+        given: impl Fn(&str) -> &'a str,
+        now_ms: WallMillis,
+    ) -> Result<Option<RecordFilter>, String> {
         let cause = Some(given("cause")).filter(|cause| !cause.is_empty()).map(|id| u64::from_str_radix(id, 16));
         let cause = cause.transpose().map_err(|_| "The URL has an invalid 'cause' parameter")?;
         let mut conditions = Vec::new();
         for (number, values) in (1..).zip(CONDITIONS.map(|names| names.map(&given))) {
             let numbered = |why| if number == 1 { why } else { format!("Condition {number}: {why}") };
             if is_condition(values) {
-                conditions.push(FilterCondition::parse(values).map_err(numbered)?);
+                conditions.push(FilterCondition::parse(values, now_ms).map_err(numbered)?);
             }
         }
-        Ok((!conditions.is_empty() || cause.is_some()).then_some(RecordFilter { conditions, cause }))
+        Ok((!conditions.is_empty() || cause.is_some()).then_some(RecordFilter { conditions, cause, stored_key: None }))
+    }
+
+    pub(super) fn of_stored_key(key: Bytes) -> RecordFilter {
+        RecordFilter { conditions: Vec::new(), cause: None, stored_key: Some(key) }
     }
 
     /// `part` gives a key or a value as its decoder reads it; `None` for null. It is asked once for each at most.
+    /// The error says why a condition could not be tested.
     pub(super) fn picks(
         &self,
         headers: &[Header],
         mut part: impl FnMut(KeyOrValue, JsonStyle) -> Option<Bytes>,
-    ) -> bool {
+    ) -> Result<bool, TypeMismatch> {
         let mut known: [[Option<Option<Bytes>>; 2]; 2] = Default::default();
         let mut part = |which: KeyOrValue, style: JsonStyle| {
             let slot = &mut known[which as usize][usize::from(style == JsonStyle::Exact)];
             slot.get_or_insert_with(|| part(which, style)).clone()
         };
-        self.cause.is_none_or(|id| LetterOrigin::read(headers).cause().id() == id)
-            && self.conditions.iter().all(|condition| condition.holds(headers, &mut part))
+        if self.cause.is_some_and(|id| LetterOrigin::read(headers).cause().id() != id) {
+            return Ok(false);
+        }
+        for condition in &self.conditions {
+            let mismatch = OnceCell::new();
+            if !condition.holds(headers, &mut part, &mismatch) {
+                return mismatch.into_inner().filter(|it| condition.reports(it)).map_or(Ok(false), Err);
+            }
+        }
+        Ok(true)
     }
 
     /// What finds the place of a match in a key or a value.
@@ -106,14 +126,14 @@ impl RecordFilter {
     /// The key, if only one is searched for.
     pub(super) fn exact_key(&self) -> Option<&str> {
         self.conditions.iter().find_map(|condition| match (&condition.place, &condition.test) {
-            (FilterPlace::Part(KeyOrValue::Key), FilterTest::Equals(key)) => Some(key.as_str()),
+            (FilterPlace::Part(KeyOrValue::Key), FilterTest::Equals(key)) => Some(key.text()),
             _ => None,
         })
     }
 }
 
 impl FilterCondition {
-    fn parse([text, place, name, test]: [&str; 4]) -> Result<FilterCondition, String> {
+    fn parse([text, place, name, test]: [&str; 4], now_ms: WallMillis) -> Result<FilterCondition, String> {
         if text.len().max(name.len()) > TEXT_BYTES_MAX {
             return Err(format!("The 'Search' and 'Name' fields are each limited to {TEXT_BYTES_MAX} bytes"));
         }
@@ -121,31 +141,44 @@ impl FilterCondition {
             return Err("Select an option in the 'Operator' list".into());
         }
         let place = FilterPlace::parse(place, name)?;
-        Ok(FilterCondition { place, test: FilterTest::parse(test, text).map_err(|why| format!("Search: {why}"))? })
+        Ok(FilterCondition {
+            place,
+            test: FilterTest::parse(test, text, now_ms).map_err(|why| format!("Search: {why}"))?,
+        })
     }
 
-    fn holds(&self, headers: &[Header], mut part: impl FnMut(KeyOrValue, JsonStyle) -> Option<Bytes>) -> bool {
+    /// A search that covers several parts of a record is expected to meet other types in most of them.
+    fn reports(&self, mismatch: &TypeMismatch) -> bool {
+        let is_broad = matches!(&self.place, FilterPlace::Anywhere) || self.place == FilterPlace::Header(String::new());
+        !is_broad || matches!(self.test, FilterTest::Compares(..)) && !mismatch.is_text()
+    }
+
+    fn holds(
+        &self,
+        headers: &[Header],
+        mut part: impl FnMut(KeyOrValue, JsonStyle) -> Option<Bytes>,
+        mismatch: &OnceCell<TypeMismatch>,
+    ) -> bool {
         let FilterCondition { place, test } = self;
+        let holds = |bytes: &[u8]| test.holds(bytes, mismatch);
         let in_headers = |name: &str| {
             let mut named = headers.iter().filter(|header| name.is_empty() || header.key == name);
-            named.any(|header| test.holds(header.value.as_deref().unwrap_or_default()))
+            named.any(|header| holds(header.value.as_deref().unwrap_or_default()))
         };
         match place {
             FilterPlace::Anywhere => {
-                KeyOrValue::BOTH
-                    .into_iter()
-                    .any(|which| part(which, JsonStyle::Readable).is_some_and(|bytes| test.holds(&bytes)))
+                KeyOrValue::BOTH.into_iter().any(|which| part(which, JsonStyle::Readable).is_some_and(|it| holds(&it)))
                     || in_headers("")
-                    || headers.iter().any(|header| test.holds(&header.key))
+                    || headers.iter().any(|header| holds(&header.key))
             }
-            FilterPlace::Part(which) => part(*which, JsonStyle::Readable).is_some_and(|bytes| test.holds(&bytes)),
+            FilterPlace::Part(which) => part(*which, JsonStyle::Readable).is_some_and(|bytes| holds(&bytes)),
             FilterPlace::Header(name) => in_headers(name),
             FilterPlace::Field(path) => {
                 let has = |value: Option<Bytes>, is_hit: &dyn Fn(&str) -> bool| {
                     value.is_some_and(|bytes| str::from_utf8(&bytes).is_ok_and(|text| any_at(text, path, is_hit)))
                 };
-                let (readable, is_hit) =
-                    (part(KeyOrValue::Value, JsonStyle::Readable), |value: &str| test.holds_for_json(value));
+                let readable = part(KeyOrValue::Value, JsonStyle::Readable);
+                let is_hit = |value: &str| test.holds_for_json(value, mismatch);
                 // A pointer may also follow Confluent's JSON, as /email/string and /customer/firstName do.
                 has(readable.clone(), &is_hit)
                     || !has(readable, &|_| true) && has(part(KeyOrValue::Value, JsonStyle::Exact), &is_hit)
@@ -178,12 +211,13 @@ mod tests {
 
     fn parse([place, name, test, text]: [&str; 4]) -> Result<Option<RecordFilter>, String> {
         let given = [("in", place), ("name", name), ("match", test), ("q", text)];
-        RecordFilter::parse(|wanted| given.iter().find(|(name, _)| *name == wanted).map_or("", |(_, value)| value))
+        RecordFilter::parse(|wanted| given.iter().find(|(name, _)| *name == wanted).map_or("", |(_, value)| value), 0)
     }
 
     fn picks(filter: &RecordFilter, value: &str) -> bool {
         let headers = [Header { key: "trace".into(), value: Some("17".into()) }];
         filter.picks(&headers, |part, _| Some(if part == KeyOrValue::Key { "k.1" } else { value }.to_owned().into()))
+            == Ok(true)
     }
 
     #[test]
@@ -226,6 +260,7 @@ mod tests {
             (["", "", "regex", r"(a)\1"], "backreferences"),
             (["", "", "regex", "((a{100}){100}){100}"], "too large"),
             (["", "", "", &"a".repeat(1025)], "1024 bytes"),
+            (["json", "amount", "lt", "99,50"], "Search: the number 99,50 is ambiguous"),
             (["script", "", "", "1"], "'Search in' list"),
         ] {
             let why = parse(fields).unwrap_err();
@@ -255,7 +290,9 @@ mod tests {
                     let is_reflexive = matches!((place, test), ("" | "value", "" | "equals" | "le" | "ge"));
                     assert!(!is_reflexive || picks(&filter, &text), "{place} {test} {text}");
                 }
-                Err(why) => assert!(test == "regex" && why.starts_with("Search: "), "{why}"),
+                Err(why) => {
+                    assert!((test == "regex" || why.contains("ambiguous")) && why.starts_with("Search: "), "{why}")
+                }
             }
         }
     }

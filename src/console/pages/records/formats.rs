@@ -17,6 +17,8 @@ pub(super) enum PartFormat {
     String,
     Json,
     Schema,
+    /// As `Auto`, with a chosen message type for data that has no schema ID.
+    Protobuf,
     Int,
     Long,
     Double,
@@ -29,11 +31,12 @@ impl PartFormat {
     /// The parameters that choose the decoders of the key and the value.
     pub(super) const PARAMETERS: [&str; 2] = ["key-decoder", "value-decoder"];
     /// Each with its value in those parameters, and its label.
-    pub(super) const ALL: [(PartFormat, &str, &str); 10] = [
+    pub(super) const ALL: [(PartFormat, &str, &str); 11] = [
         (PartFormat::Auto, "", "Auto"),
         (PartFormat::String, "string", "String"),
         (PartFormat::Json, "json", "JSON"),
         (PartFormat::Schema, "schema", "Schema registry"),
+        (PartFormat::Protobuf, "protobuf", "Protobuf"),
         (PartFormat::Int, "int", "Integer"),
         (PartFormat::Long, "long", "Long"),
         (PartFormat::Double, "double", "Double"),
@@ -51,6 +54,10 @@ impl PartFormat {
         Ok([key?, value?])
     }
 
+    pub(super) fn parameter(self) -> &'static str {
+        Self::ALL[self as usize].1
+    }
+
     pub(super) fn label(self) -> &'static str {
         Self::ALL[self as usize].2
     }
@@ -63,7 +70,7 @@ impl PartFormat {
     /// The text of stored bytes. The decoders that use a schema leave them as they are.
     pub(super) fn text(self, stored: &Bytes) -> Result<Bytes, String> {
         let text = match self {
-            PartFormat::Auto | PartFormat::Schema => return Ok(stored.clone()),
+            PartFormat::Auto | PartFormat::Schema | PartFormat::Protobuf => return Ok(stored.clone()),
             PartFormat::String if str::from_utf8(stored).is_ok() => return Ok(stored.clone()),
             PartFormat::String => String::from_utf8_lossy(stored).into_owned(),
             PartFormat::Json => {

@@ -42,6 +42,7 @@ struct LiveView {
     skipped: u64,
     /// What the page says of missing records.
     gaps: Markup,
+    mismatch: Option<String>,
     began: Instant,
     _permit: FairPermit,
 }
@@ -58,6 +59,7 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
         shown: 0,
         skipped: 0,
         gaps,
+        mismatch: None,
         began,
         _permit,
     };
@@ -135,13 +137,18 @@ impl LiveView {
         for ((partition, range), stored) in selection.ranges.iter_mut().zip(selection.stored.values()) {
             *range = within(self.ends.get(partition).copied().unwrap_or(range.start)..range.end, stored);
         }
-        let sieve = RecordSieve::new(visit, &self.client, topic, self.filter.clone()).await?;
+        let sieve = RecordSieve::for_list(visit, &self.client, self.filter.clone()).await?;
         let mut scan = RecordScan::new(&sieve, &selection.ranges, ScanOrder::NewestFirst, LOOK.rows, make_row);
         let rows = scan.collect(LOOK).await?;
         self.ends.extend(selection.ranges.iter().map(|(partition, range)| (*partition, range.end)));
         // A busy transactional producer has a transaction open at nearly every look.
         if self.shown > 0 {
             selection.unstable = 0;
+        }
+        // Each look has a sieve of its own, and the warning has to outlast it.
+        self.mismatch = self.mismatch.take().or_else(|| sieve.mismatch.get().cloned());
+        if let Some(why) = &self.mismatch {
+            _ = sieve.mismatch.set(why.clone());
         }
         self.gaps = gaps(visit, &selection, &scan);
         Ok((selection, rows, scan))

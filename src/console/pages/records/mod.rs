@@ -2,9 +2,10 @@
 //!
 //! ```text
 //!  browse  search  live  download  record  produce    the pages
-//!  controls  table  values                            how records look
+//!  controls  table  values  delivery                  how records look
+//!  placement                                          searches for the partitions of a key
 //!  scan                                               fetches, and has the work done off the runtime's threads
-//!  selection  filter  decoding                        which records are meant, and what they say
+//!  selection  filter  decoding  protobuf              which records are meant, and what they say
 //!  merge   window   formats   columns                 pure: merging, scanning a partition, decoders, fields
 //! ```
 //!
@@ -14,13 +15,16 @@ mod browse;
 mod columns;
 mod controls;
 mod decoding;
+mod delivery;
 mod download;
 mod draft;
 mod filter;
 mod formats;
 mod live;
 mod merge;
+mod placement;
 mod produce;
+mod protobuf;
 mod record;
 mod scan;
 mod search;
@@ -41,6 +45,8 @@ pub(super) fn routes() -> PageRoutes {
         GET "/topics/{topic}/records/download" => download::lines,
         GET "/topics/{topic}/records/new" => produce::ask,
         POST "/topics/{topic}/records/new" => produce::send,
+        GET "/topics/{topic}/records/proto" => protobuf::show_upload,
+        POST "/topics/{topic}/records/proto" => protobuf::upload,
         GET "/topics/{topic}/records/{partition}/{offset}" => record::show,
         GET "/topics/{topic}/records/{partition}/{offset}/{part}" => download::bytes,
     ]

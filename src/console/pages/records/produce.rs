@@ -9,6 +9,7 @@ use bytes::Bytes;
 use maud::{Markup, html};
 
 use super::draft::{DraftPart, RecordDraft};
+use super::placement::KeyPlacement;
 use super::selection::{MERGED_MAX, partition_count, record_link, records_link};
 use super::window::HEADERS_MAX;
 use crate::kit::forms::{field, hidden};
@@ -19,12 +20,19 @@ use ottla_records::{Codec, Header};
 use ottla_registry::{Framed, RegistryRequest, SchemaRef, WantedSchema};
 use ottla_schemas::SchemaError;
 use ottla_schemas::json::Json;
-use ottla_tools::records::{KeyOrValue, OutgoingRecord, TopicProducer, check_rules};
+use ottla_tools::records::{KeyOrValue, OutgoingRecord, ProduceFailure, TopicProducer, check_rules};
 use ottla_web::encode_segment;
 use ottla_web::{Operation, ResourceType, json_tree_cost};
 
 const SUBJECTS_OFFERED_MAX: usize = 500;
 const EXAMPLES_OFFERED_MAX: usize = 12;
+
+/// The records that a form has written.
+struct Produced {
+    /// Several for the tombstone of a key that is in several partitions.
+    positions: Vec<(PartitionIndex, Offset)>,
+    note: String,
+}
 
 pub(super) async fn ask(visit: Visit) -> PageOutcome {
     let count = partition_count(&visit.client(), &visit.parameters[0]).await?;
@@ -45,15 +53,27 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
             form";
         return Err(PageFailure::new(409, why));
     }
-    match Box::pin(store(&visit, copy.as_ref().unwrap_or(&RecordDraft::default()))).await {
-        Ok(Some((partition, offset @ 0..))) => {
-            let client = visit.client();
-            let is_visible = may_read && client.ends(topic, partition).await.is_ok_and(|(_, end)| offset < end);
-            let to = if is_visible { record_link(&visit, topic, partition, offset) } else { visit.here() };
-            PageAnswer::done(to, format!("Record produced to partition {partition} at offset {offset}"))
+    match Box::pin(store(&visit, count, copy.as_ref().unwrap_or(&RecordDraft::default()))).await {
+        Ok(Produced { positions, note }) => {
+            let mut to = visit.here();
+            if let [(partition, offset @ 0..)] = positions[..]
+                && may_read
+                && visit.client().ends(topic, partition).await.is_ok_and(|(_, end)| offset < end)
+            {
+                to = record_link(&visit, topic, partition, offset);
+            }
+            let separator = if note.is_empty() { "" } else { ". " };
+            PageAnswer::done(to, format!("Record produced to {}{separator}{note}", position_list(&positions)))
         }
-        Ok(_) => PageAnswer::done(visit.here(), "Record produced"),
         Err(failure) => form(&visit, count, copy).await.failed(&failure).show(),
+    }
+}
+
+fn position_list(positions: &[(PartitionIndex, Offset)]) -> String {
+    match positions {
+        [(partition, offset @ 0..)] => format!("partition {partition} at offset {offset}"),
+        [(partition, _)] => format!("partition {partition}"),
+        _ => format!("partitions {}", Vec::from_iter(positions.iter().map(|(index, _)| index.to_string())).join(", ")),
     }
 }
 
@@ -69,7 +89,7 @@ fn demand_write(visit: &Visit) -> Result<(), PageFailure> {
     }
 }
 
-async fn store(visit: &Visit, copy: &RecordDraft) -> Result<Option<(PartitionIndex, Offset)>, PageFailure> {
+async fn store(visit: &Visit, count: usize, copy: &RecordDraft) -> Result<Produced, PageFailure> {
     let is_tombstone = visit.flag("tombstone");
     if is_tombstone && !typed(visit, "value").is_empty() {
         return Err(PageFailure::invalid("Value: must be empty for a tombstone. Clear the value or uncheck Tombstone"));
@@ -94,16 +114,36 @@ async fn store(visit: &Visit, copy: &RecordDraft) -> Result<Option<(PartitionInd
         };
         *(if part == KeyOrValue::Key { &mut record.key } else { &mut record.value }) = data;
     }
+    let mut produced = Produced { positions: Vec::new(), note: String::new() };
+    let mut partitions = vec![record.partition];
+    if let Some(key) = record.key.as_ref().filter(|_| record.partition.is_none() && count > 1) {
+        let placement = Box::pin(KeyPlacement::find(visit, key, count as PartitionIndex, is_tombstone)).await?;
+        partitions = placement.partitions.into_iter().map(Some).collect();
+        produced.note = placement.note;
+    }
     let opened = TopicProducer::open(&visit.client(), &visit.parameters[0], Codec::None).await;
     let mut producer = opened.map_err(PageFailure::invalid)?;
-    let sent = match producer.push(1, &record).await {
-        Ok(()) => producer.flush().await,
-        failed => failed,
-    };
-    sent.map(|()| producer.last_stored()).map_err(|failure| match failure.in_doubt {
-        0 => PageFailure::invalid(format!("Failed to produce the record: {}", failure.why)),
-        _ => PageFailure::new(503, format!("The record may or may not have been written: {}", failure.why)),
-    })
+    for (line, partition) in (1..).zip(partitions) {
+        record.partition = partition;
+        let sent = match producer.push(line, &record).await {
+            Ok(()) => producer.flush().await,
+            failed => failed,
+        };
+        sent.map_err(|failure| failure_of(&failure, &produced.positions))?;
+        produced.positions.extend(producer.last_stored());
+    }
+    Ok(produced)
+}
+
+fn failure_of(failure: &ProduceFailure, written: &[(PartitionIndex, Offset)]) -> PageFailure {
+    let why = &failure.why;
+    match failure.in_doubt {
+        _ if !written.is_empty() => {
+            PageFailure::new(503, format!("The tombstone was confirmed only for {}: {why}", position_list(written)))
+        }
+        0 => PageFailure::invalid(format!("Failed to produce the record: {why}")),
+        _ => PageFailure::new(503, format!("The record may or may not have been written: {why}")),
+    }
 }
 
 fn typed(visit: &Visit, name: &str) -> String {
@@ -196,6 +236,7 @@ async fn form(visit: &Visit, count: usize, copy: Option<RecordDraft>) -> Console
     let (key_messages, value_messages) = (key.messages(visit).await, value.messages(visit).await);
     let partitions = (0..count).map(|partition| (partition.to_string(), partition.to_string()));
     let partition = field(visit, "partition", "Partition").initial(&draft.partition);
+    let partition = partition.hint(if count > 1 { "Automatic finds the partition that holds the key." } else { "" });
     let value_hint = match (is_copy, subjects.is_empty()) {
         (true, _) => "Unedited fields are copied byte for byte from the original record.",
         (false, true) => "",
@@ -274,7 +315,7 @@ fn example_links(visit: &Visit, value: &DraftPart, messages: &[String]) -> Marku
 }
 
 /// The subjects that the caller may see; none if the registry does not answer.
-async fn subjects(visit: &Visit) -> Vec<String> {
+pub(super) async fn subjects(visit: &Visit) -> Vec<String> {
     let registry = visit.registry();
     let Ok(Some(schemas)) = registry.snapshot(&visit.caller).await else { return Vec::new() };
     registry.work(move |_| schemas.get(&["subjects"], "").unwrap_or_default()).await

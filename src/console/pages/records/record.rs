@@ -9,6 +9,7 @@ use std::time::Duration;
 use maud::{Markup, html};
 
 use super::decoding::{stored_part, subject_link, type_name};
+use super::delivery::DelayTopic;
 use super::merge::OffsetRanges;
 use super::scan::{RecordScan, RecordSieve, ScanLimits};
 use super::selection::{record_link, records_link};
@@ -18,9 +19,11 @@ use crate::kit::parts::{Tone, badge, banner, card, name, properties};
 use crate::kit::{ConsolePage, MenuEntry, PageFailure, PageOutcome, Visit};
 use ottla_base::ids::{Offset, PartitionIndex};
 use ottla_base::phrases::{byte_size, counted, time_span};
+use ottla_records::due::DELIVER_AT;
 use ottla_records::{Header, Record};
 use ottla_registry::SchemaWorker;
 use ottla_tools::records::KeyOrValue;
+use ottla_tools::records::json_text::readable;
 use ottla_tools::redrive::LetterOrigin;
 use ottla_web::{Operation, ResourceType};
 
@@ -58,11 +61,13 @@ pub(super) async fn show(visit: Visit) -> PageOutcome {
             }
         }
     };
+    let delay_topic = Box::pin(DelayTopic::load(&visit, &visit.client())).await;
+    let delivery = delay_topic.map(|topic| topic.state_of(&record, &found.1));
     let rendering = visit.clone();
     let body = visit.registry().work(move |worker| body(&rendering, &found, &origin, original, worker)).await;
     ConsolePage::new(MenuEntry::TOPICS, format!("Partition {partition}, offset {offset}"))
         .below(topic, records_link(&visit, topic, &[]))
-        .summary(summary(&visit, &record))
+        .summary(html! { (summary(&visit, &record)) @if let Some(delivery) = delivery { (delivery) } })
         .actions(actions)
         .body(body)
         .show()
@@ -216,10 +221,10 @@ fn parts(visit: &Visit, found: &WholeRecord, prefix: &str, worker: &mut SchemaWo
                                     (name(&schema.subject)) ", version " (schema.version)
                                 }
                                 span.muted.nowrap { "schema ID " (schema.id) }
-                                @if let Some(message) = &decoded.message { code { (name(message)) } }
                             } @else {
                                 (badge(Tone::Plain, kind))
                             }
+                            @if let Some(message) = &decoded.message { code { (name(message)) } }
                             div.tools {
                                 span.muted { (byte_size(stored.len() as u64)) }
                                 a.button.small href=(download(part)) {
@@ -254,8 +259,12 @@ fn headers(headers: &[Header]) -> Markup {
                     @match value.as_deref().map(|bytes| (bytes, as_text(bytes))) {
                         None => span.muted { "null" },
                         Some((_, Some(text))) if !text.is_empty() => {
+                            @let text = readable(text);
                             bdi { (printable_lines(&text[..text.floor_char_boundary(HEADER_BYTES_MAX)])) }
                             @if text.len() > HEADER_BYTES_MAX { "…" }
+                            @if let Some(due_ms) = text.parse().ok().filter(|_| key == DELIVER_AT) {
+                                " (" (clock(due_ms)) " " span.zone { "UTC" } ")"
+                            }
                         }
                         Some((bytes, _)) => (excerpt(bytes, 768, None)),
                     }

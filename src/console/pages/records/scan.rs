@@ -3,11 +3,13 @@
 //! Invariants: batches are decompressed, decoded and matched on the registry's threads, which yield to the broker's
 //! own. All scans that may last take turns on one of them. A scan has no task, so it ends when it is dropped.
 
+use std::sync::atomic::AtomicBool;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use super::columns::FieldColumns;
 use super::decoding::PartDecoder;
+use super::delivery::DelayTopic;
 use super::filter::RecordFilter;
 use super::merge::{MergedRow, MergedWindows, OffsetRanges, offset_count};
 use super::selection::within;
@@ -40,6 +42,12 @@ pub(super) struct RecordSieve {
     pub columns: FieldColumns,
     /// The first record that the filter has seen as bytes because it could not be decoded.
     pub undecoded: OnceLock<String>,
+    /// Why the filter could not test a record, for the first such record.
+    pub mismatch: OnceLock<String>,
+    /// True once a row has shown a value that may be Protobuf without a schema ID.
+    pub has_binary_value: AtomicBool,
+    /// Set by [`RecordSieve::for_list`].
+    pub delay_topic: OnceLock<DelayTopic>,
     pub record_bytes_max: usize,
     pub memory: HttpMemory,
     /// For the one record of a page that holds it whole.
@@ -74,7 +82,7 @@ pub(super) struct ScanLimits {
 
 /// The filter of a request.
 pub(super) fn filter_of(visit: &Visit) -> Result<Option<RecordFilter>, PageFailure> {
-    RecordFilter::parse(|name| visit.text(name)).map_err(PageFailure::invalid)
+    RecordFilter::parse(|name| visit.text(name), visit.now_ms()).map_err(PageFailure::invalid)
 }
 
 impl RecordSieve {
@@ -94,6 +102,9 @@ impl RecordSieve {
             filter,
             columns: FieldColumns::parse(visit.text("columns")),
             undecoded,
+            mismatch: OnceLock::new(),
+            has_binary_value: AtomicBool::new(false),
+            delay_topic: OnceLock::new(),
             record_bytes_max,
             memory,
             record_room: OnceLock::new(),
@@ -102,16 +113,36 @@ impl RecordSieve {
         }))
     }
 
+    /// As [`RecordSieve::new`], for a list of this request's topic.
+    pub(super) async fn for_list(
+        visit: &Visit,
+        client: &KafkaClient,
+        filter: Option<RecordFilter>,
+    ) -> Result<Arc<Self>, PageFailure> {
+        let sieve = RecordSieve::new(visit, client, &visit.parameters[0], filter).await?;
+        if let Some(delay_topic) = Box::pin(DelayTopic::load(visit, client)).await {
+            _ = sieve.delay_topic.set(delay_topic);
+        }
+        Ok(sieve)
+    }
+
     /// A record that is too large to be read is picked, so that no search misses it in silence.
     fn picks(&self, record: &ScannedRecord, worker: &mut SchemaWorker) -> bool {
         let (Some(filter), Some(content)) = (&self.filter, &record.content) else { return true };
-        filter.picks(&content.headers, |part, style| {
+        if filter.stored_key.is_some() {
+            return filter.stored_key == content.key;
+        }
+        let outcome = filter.picks(&content.headers, |part, style| {
             let decoded = self.decoder.decode_as(style, content, part, worker)?;
             if let Some(why) = &decoded.failure {
                 self.undecoded
                     .get_or_init(|| format!("partition {}, offset {}: {why}", record.partition, record.offset));
             }
             Some(decoded.bytes)
+        });
+        outcome.unwrap_or_else(|why| {
+            self.mismatch.get_or_init(|| format!("Partition {}, offset {}: {why}.", record.partition, record.offset));
+            false
         })
     }
 

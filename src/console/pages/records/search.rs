@@ -100,7 +100,7 @@ impl RecordSearch {
     async fn begin(visit: &Visit, count: usize, filter: RecordFilter) -> Result<RecordSearch, PageFailure> {
         let (client, _permit) = visit.reader()?;
         let selection = RecordSelection::of(visit, &client, count).await?;
-        let sieve = RecordSieve::new(visit, &client, &visit.parameters[0], Some(filter)).await?;
+        let sieve = RecordSieve::for_list(visit, &client, Some(filter)).await?;
         let scan = RecordScan::new(&sieve, &selection.ranges, order_of(visit), RUN.rows, make_row);
         let before = ["found", "searched", "bytes"].map(|name| visit.text(name).parse().unwrap_or(0));
         Ok(RecordSearch { visit: visit.clone(), selection, scan, before, found: 0, began: client.env().now(), _permit })

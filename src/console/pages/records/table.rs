@@ -1,11 +1,14 @@
 //! What the lists of records share: their table and rows, and what they say of missing records.
 
+use std::sync::atomic::Ordering;
+
 use maud::{Markup, html};
 use regex::bytes::Regex;
 
 use super::columns::FieldColumns;
 use super::controls::column_choice;
 use super::decoding::DecodedPart;
+use super::formats::PartFormat;
 use super::scan::{RecordScan, RecordSieve};
 use super::selection::{RecordSelection, chosen_link, order_of, record_link};
 use super::values::{clock, excerpt, excerpt_as};
@@ -15,8 +18,8 @@ use crate::kit::parts::{Tone, badge, banner, name};
 use ottla_base::ids::{Offset, PartitionIndex, WallMillis};
 use ottla_base::phrases::{byte_size, counted, printable};
 use ottla_registry::SchemaWorker;
-use ottla_tools::records::KeyOrValue;
 use ottla_tools::records::json_text::unquoted;
+use ottla_tools::records::{KeyOrValue, is_binary};
 
 /// Of a key and of a value in a row.
 const EXCERPT_BYTES: [usize; 2] = [80, 300];
@@ -28,6 +31,8 @@ pub(super) struct RecordRow {
     partition: PartitionIndex,
     offset: Offset,
     timestamp_ms: WallMillis,
+    /// In a delay topic, whether it is still waiting.
+    delivery: Option<Markup>,
     key: Markup,
     value: ValueCells,
     bytes: Option<usize>,
@@ -46,10 +51,12 @@ struct FieldCell {
 }
 
 pub(super) fn make_row(record: ScannedRecord, sieve: &RecordSieve, worker: &mut SchemaWorker) -> RecordRow {
+    let delivery = sieve.delay_topic.get().zip(record.content.as_ref());
+    let delivery = delivery.map(|(topic, content)| topic.state_of(&record, content));
     let ScannedRecord { partition, offset, timestamp_ms, content, .. } = record;
     let Some(content) = content else {
         let value = ValueCells::Whole(badge(Tone::Warn, "too large to display"));
-        return RecordRow { partition, offset, timestamp_ms, key: html! {}, value, bytes: None };
+        return RecordRow { partition, offset, timestamp_ms, delivery, key: html! {}, value, bytes: None };
     };
     let marker = |part| sieve.filter.as_ref().and_then(|filter| filter.marker(part));
     let line = |part: KeyOrValue, decoded: &DecodedPart| {
@@ -65,6 +72,11 @@ pub(super) fn make_row(record: ScannedRecord, sieve: &RecordSieve, worker: &mut 
     };
     let value = match sieve.decoder.decode(&content, KeyOrValue::Value, worker) {
         Some(decoded) => {
+            // No field has the number 0, so a Protobuf message begins with 8 or more.
+            let may_be_protobuf = || decoded.bytes.first().is_some_and(|tag| *tag >= 8) && is_binary(&decoded.bytes);
+            if decoded.format == PartFormat::Auto && decoded.failure.is_none() && may_be_protobuf() {
+                sieve.has_binary_value.store(true, Ordering::Relaxed);
+            }
             match sieve.columns.cells(&decoded.bytes, |json| field_cell(json, marker(KeyOrValue::Value))) {
                 Some(cells) if decoded.failure.is_none() => ValueCells::Fields(cells),
                 _ => ValueCells::Whole(line(KeyOrValue::Value, &decoded)),
@@ -73,7 +85,7 @@ pub(super) fn make_row(record: ScannedRecord, sieve: &RecordSieve, worker: &mut 
         None => ValueCells::Whole(badge(Tone::Plain, "tombstone")),
     };
     let bytes = Some([content.key, content.value].iter().flatten().map(|bytes| bytes.len()).sum());
-    RecordRow { partition, offset, timestamp_ms, key, value, bytes }
+    RecordRow { partition, offset, timestamp_ms, delivery, key, value, bytes }
 }
 
 fn field_cell(json: &str, marker: Option<&Regex>) -> FieldCell {
@@ -137,7 +149,7 @@ pub(super) fn record_rows(visit: &Visit, columns: &FieldColumns, rows: &[RecordR
                     a href=(record_link(visit, &visit.parameters[0], row.partition, row.offset)) { (row.offset) }
                 }
                 td.number { (row.partition) }
-                td { (clock(row.timestamp_ms)) }
+                td { (clock(row.timestamp_ms)) @if let Some(delivery) = &row.delivery { (delivery) } }
                 td.key { (row.key) }
                 @match &row.value {
                     ValueCells::Whole(shown) => td.value colspan=[span] { (shown) },
@@ -159,10 +171,25 @@ pub(super) fn table_width(columns: &FieldColumns) -> usize {
     5 + columns.names().len().max(1)
 }
 
-/// Says which records a list lacks, and why; nothing if it lacks none.
+/// The notices above a list: which records it lacks and why, and what is needed to understand the others.
 pub(super) fn gaps(visit: &Visit, selection: &RecordSelection, scan: &RecordScan<RecordRow>) -> Markup {
     let failures: Vec<_> = selection.failures.iter().chain(&scan.failures).collect();
     html! {
+        @if let Some(topic) = scan.sieve.delay_topic.get() { (topic.notice(visit)) }
+        @for (part, decoder) in KeyOrValue::BOTH.into_iter().zip(&scan.sieve.decoder.proto_decoders) {
+            @if let Some(Err(why)) = decoder {
+                (banner(Tone::Warn, &format!("Cannot decode {}s as Protobuf", part.name()), html! {
+                    p { "Cause: " (name(why)) "." }
+                }))
+            }
+        }
+        @if scan.sieve.has_binary_value.load(Ordering::Relaxed) {
+            @let link = chosen_link(visit, &[]).with(PartFormat::PARAMETERS[1], PartFormat::Protobuf.parameter());
+            p.muted { "Some values are binary and have no schema ID. " a href=(link) { "Decode as Protobuf" } }
+        }
+        @if let Some(first) = scan.sieve.mismatch.get() {
+            (banner(Tone::Warn, "Some records could not be compared and were skipped", html! { p { (name(first)) } }))
+        }
         @if !failures.is_empty() {
             (banner(Tone::Warn, &format!("{} could not be read", counted(failures.len(), "partition")), html! {
                 @for why in failures.iter().take(FAILURES_SHOWN_MAX) { p { (name(why)) } }

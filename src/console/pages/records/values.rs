@@ -1,7 +1,9 @@
 //! How keys, values and headers look: cut to one line in a list, and whole on the page of a record. Pure.
 //!
 //! Invariants: what is not text is hex. A character that cannot be seen, or that turns text around, is an escape.
+//! Except with the String decoder, JSON shows its other escapes as the characters that they stand for.
 
+use std::borrow::Cow;
 use std::fmt::Write;
 
 use maud::{Markup, html};
@@ -11,7 +13,7 @@ use super::formats::PartFormat;
 use ottla_base::ids::WallMillis;
 use ottla_base::phrases::{byte_size, printable};
 use ottla_base::timestamps::timestamp_text;
-use ottla_tools::records::json_text::{JsonPiece, indent, indented, is_json};
+use ottla_tools::records::json_text::{JsonPiece, indent, indented, is_json, readable};
 
 /// Most bytes that a page shows of a text, and of anything else.
 const TEXT_BYTES_MAX: usize = 1 << 20;
@@ -66,7 +68,8 @@ pub(super) fn excerpt_as(format: PartFormat, bytes: &[u8], bytes_max: usize, mar
             (hex(front)) @if front.len() < bytes.len() { " …" }
         };
     };
-    let found = marker.and_then(|marker| marker.find(bytes)).filter(|found| !found.is_empty());
+    let text = &*text;
+    let found = marker.and_then(|marker| marker.find(text.as_bytes())).filter(|found| !found.is_empty());
     let found =
         found.map_or(0..0, |found| text.floor_char_boundary(found.start())..text.ceil_char_boundary(found.end()));
     let start = if found.start > 2 * LEAD_BYTES { text.ceil_char_boundary(found.start - LEAD_BYTES) } else { 0 };
@@ -88,16 +91,20 @@ pub(super) fn excerpt_as(format: PartFormat, bytes: &[u8], bytes_max: usize, mar
 /// What the bytes from a decoder are, and all of them that a page has room for.
 pub(super) fn whole(format: PartFormat, bytes: &[u8]) -> (&'static str, Markup) {
     let may_indent = format != PartFormat::String;
-    let (kind, shown_bytes, shown) = match text_of(format, bytes) {
+    let (kind, shown_bytes, shown) = match text_of(format, bytes).as_deref() {
         Some("") => return ("Empty", html! { p.muted { "Zero bytes (not null)." } }),
         Some(text) if may_indent && text.len() <= COLOURED_BYTES_MAX && is_json(text) => {
-            ("JSON", text.len(), coloured(text))
+            ("JSON", bytes.len(), coloured(text))
         }
         Some(text) => match Some(text).filter(|text| may_indent && text.len() <= TEXT_BYTES_MAX).and_then(indented) {
-            Some(json) => ("JSON", text.len(), html! { (printable_lines(&json)) }),
+            Some(json) => ("JSON", bytes.len(), html! { (printable_lines(&json)) }),
             None => {
                 let front = &text[..text.floor_char_boundary(TEXT_BYTES_MAX)];
-                ("Text", front.len(), html! { (printable_lines(front)) })
+                (
+                    "Text",
+                    if front.len() < text.len() { front.len() } else { bytes.len() },
+                    html! { (printable_lines(front)) },
+                )
             }
         },
         None => {
@@ -114,8 +121,9 @@ pub(super) fn whole(format: PartFormat, bytes: &[u8]) -> (&'static str, Markup) 
     (if format == PartFormat::Auto { kind } else { format.label() }, body)
 }
 
-fn text_of(format: PartFormat, bytes: &[u8]) -> Option<&str> {
-    if format == PartFormat::Auto { as_text(bytes) } else { str::from_utf8(bytes).ok() }
+fn text_of(format: PartFormat, bytes: &[u8]) -> Option<Cow<'_, str>> {
+    let text = if format == PartFormat::Auto { as_text(bytes) } else { str::from_utf8(bytes).ok() }?;
+    Some(if format == PartFormat::String { text.into() } else { readable(text) })
 }
 
 fn coloured(json: &str) -> Markup {
@@ -160,6 +168,7 @@ mod tests {
         assert_eq!(line("<b>\u{202e}a\n".as_bytes(), ""), r"&lt;b&gt;\u{202e}a\n");
         assert_eq!(line(b"[\r\n  1\n]", ""), "[ 1 ]");
         assert_eq!(line(&[0, 0, 0, 7], ""), r#"<span class="muted">hex </span>00 00 00 07"#);
+        assert_eq!(line(br#"["M\u00fcller"]"#, "ü"), "[&quot;M<mark>ü</mark>ller&quot;]");
         let long = "é".repeat(100) + "needle" + &"é".repeat(100);
         assert_eq!(line(long.as_bytes(), "ne+dle"), format!("…{0}<mark>needle</mark>{0}…", "é".repeat(12)));
         assert_eq!(line(long.as_bytes(), "(?-u:\\xa9.*)"), format!("<mark>{}</mark>…", "é".repeat(15)));

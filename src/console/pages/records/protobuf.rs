@@ -1,0 +1,130 @@
+//! The decoder for Protobuf without a schema ID: its fields in the form, and the page that uploads a `.proto` file.
+
+use std::sync::Arc;
+
+use maud::{Markup, html};
+
+use super::formats::PartFormat;
+use super::selection::{chosen_link, partition_count};
+use crate::kit::forms::field;
+use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
+use ottla_base::phrases::byte_size;
+use ottla_registry::WantedSchema;
+use ottla_schemas::SchemaError;
+use ottla_tools::records::{KeyOrValue, ProtoDecoder};
+use ottla_web::{Operation, ResourceType};
+
+/// For the key and the value, the parameters with the schema and with the message type. A schema is a subject, or
+/// [`FILE_PREFIX`] and the ID of an upload.
+pub(super) const PARAMETERS: [[&str; 2]; 2] = [["key-schema", "key-type"], ["value-schema", "value-type"]];
+const FILE_PREFIX: &str = "file:";
+const FILE_BYTES_MAX: usize = 512 << 10;
+const SUGGESTIONS_MAX: usize = 500;
+
+/// The decoder that the request selects for a part. The error is a sentence for the user.
+pub(super) async fn decoder_of(visit: &Visit, part: KeyOrValue) -> Result<ProtoDecoder, String> {
+    let [schema, message] = PARAMETERS[part as usize].map(|name| visit.text(name));
+    let message = Some(message.to_owned()).filter(|message| !message.is_empty());
+    let registry = visit.registry();
+    if let Some(id) = schema.strip_prefix(FILE_PREFIX) {
+        let text = visit.state.uploads.find(visit.caller.owner(), id);
+        let text = text.ok_or("the .proto file is no longer stored on this node. Upload it again")?;
+        let decoder = registry.work(move |_| ProtoDecoder::of_file(&text, &[], message.as_deref())).await;
+        return decoder.map_err(|why| format!("the .proto file: {why}"));
+    }
+    let subject = if schema.is_empty() { part.subject(&visit.parameters[0]) } else { schema.to_owned() };
+    let found = registry.find(&visit.caller, WantedSchema::Version { subject: &subject, version: None }).await;
+    let found = found.map_err(|why| format!("subject {subject}: {}", why.message.trim_end_matches('.')))?;
+    let decoder = registry.work(move |worker| ProtoDecoder::new(&worker.parsed(&found)?, message.as_deref())).await;
+    decoder.map_err(|why: SchemaError| format!("subject {subject}: {why}"))
+}
+
+/// The fields for one part. The style sheet shows them while its decoder is Protobuf.
+pub(super) async fn fields(visit: &Visit, part: KeyOrValue) -> Markup {
+    let [schema, message] = PARAMETERS[part as usize];
+    let is_selected = visit.text(PartFormat::PARAMETERS[part as usize]) == PartFormat::Protobuf.parameter();
+    let mut subjects = Vec::new();
+    let mut messages = Vec::new();
+    if is_selected {
+        subjects = super::produce::subjects(visit).await;
+        messages = decoder_of(visit, part).await.map(|decoder| decoder.alternatives).unwrap_or_default();
+    }
+    let [subjects_id, messages_id] = [schema, message].map(|name| format!("{name}-options"));
+    let [schema_label, message_label] =
+        ["subject or file", "message type"].map(|what| format!("{} {what}", part.label()));
+    let own_subject = part.subject(&visit.parameters[0]);
+    let first_message = messages.first().map_or("The first in the schema", String::as_str);
+    html! {
+        div class={ "filters protobuf protobuf-" (part.name()) } {
+            (field(visit, schema, &schema_label).placeholder(&own_subject).suggestions(&subjects_id).text())
+            (field(visit, message, &message_label).placeholder(first_message).suggestions(&messages_id).text())
+            a.button href=(chosen_link(visit, &["proto"]).with("part", part.name())) {
+                "Use a .proto file" span.unseen { " for the " (part.name()) }
+            }
+            @for (id, options) in [(&subjects_id, &subjects), (&messages_id, &messages)] {
+                datalist id=(id) { @for option in options.iter().take(SUGGESTIONS_MAX) { option value=(option) {} } }
+            }
+        }
+    }
+}
+
+pub(super) async fn show_upload(visit: Visit) -> PageOutcome {
+    check_access(&visit).await?;
+    upload_form(&visit).show()
+}
+
+pub(super) async fn upload(visit: Visit) -> PageOutcome {
+    check_access(&visit).await?;
+    let text: Arc<str> = visit.exact("text").unwrap_or_default().into();
+    let decoder = match check_file(&visit, Arc::clone(&text)).await {
+        Ok(decoder) => decoder,
+        Err(why) => return upload_form(&visit).failed(&PageFailure::invalid(format!("File content: {why}"))).show(),
+    };
+    let id = format!("{:016x}", visit.state.env.random_u64());
+    visit.state.uploads.insert(visit.caller.owner(), &id, text);
+    let part = part_of(&visit);
+    let [schema, message] = PARAMETERS[part as usize];
+    let list = chosen_link(&visit, &[]).with(PartFormat::PARAMETERS[part as usize], PartFormat::Protobuf.parameter());
+    let list = list.with(schema, format!("{FILE_PREFIX}{id}")).with(message, "");
+    PageAnswer::done(list, format!("{}s are decoded as message type {}", part.label(), decoder.message))
+}
+
+/// Only those who can read records may take memory for a file.
+async fn check_access(visit: &Visit) -> Result<(), PageFailure> {
+    let topic = &*visit.parameters[0];
+    partition_count(&visit.client(), topic).await?;
+    let denied = || PageFailure::new(403, format!("{} needs Read permission on topic {topic}", visit.caller.name()));
+    visit.caller.may(Operation::Read, ResourceType::Topic, topic).then_some(()).ok_or_else(denied)
+}
+
+async fn check_file(visit: &Visit, text: Arc<str>) -> Result<ProtoDecoder, String> {
+    if text.len() > FILE_BYTES_MAX {
+        let limit = byte_size(FILE_BYTES_MAX as u64);
+        return Err(format!("the file is larger than {limit}. Register it as a subject instead"));
+    }
+    visit.registry().work(move |_| ProtoDecoder::of_file(&text, &[], None)).await.map_err(|why| why.0)
+}
+
+fn part_of(visit: &Visit) -> KeyOrValue {
+    if visit.text("part") == KeyOrValue::Key.name() { KeyOrValue::Key } else { KeyOrValue::Value }
+}
+
+fn upload_form(visit: &Visit) -> ConsolePage {
+    let hint = "The file is not registered. This node keeps it in memory, for your use only. It can import Google's \
+        well-known types; if it needs other files, register it on the command line and select its subject.";
+    let body = html! {
+        section.card { form.padded.stack method="post" action=(visit.here()) {
+            div.field.needs-script {
+                label for="proto-file" { "File" }
+                input #proto-file type="file" accept=".proto" data-read-into="field-text";
+            }
+            (field(visit, "text", "File content").hint(hint).required().area(16))
+            div.row {
+                button.primary { "Decode " (part_of(visit).name()) "s" }
+                a.button.quiet href=(chosen_link(visit, &[])) { "Cancel" }
+            }
+        } }
+    };
+    let page = ConsolePage::new(MenuEntry::TOPICS, "Decode with a .proto file");
+    page.below(&visit.parameters[0], chosen_link(visit, &[])).body(body)
+}

@@ -1,0 +1,217 @@
+//! The value that a condition compares with. Pure.
+//!
+//! Invariants: a number or a time is never ordered as text, unless the number is in a string and the operand is quoted.
+//! What cannot be compared is a [`TypeMismatch`], which the caller reports.
+
+use std::cmp::Ordering;
+use std::fmt;
+
+use super::scalar::{NANOS_PER_MS, Scalar, starts_with_year, time_nanos};
+use crate::quantities::{parse_count, parse_span_ms};
+use ottla_base::ids::WallMillis;
+
+const NUMBER_EXAMPLES: &str = "a number such as 99.50 or 1,000";
+const TIME_EXAMPLES: &str = "a time such as 2026-02-05 19:14:00 or -1h";
+/// Of a value that a message quotes.
+const QUOTED_CHARS_MAX: usize = 40;
+
+/// The right side of `=`, `<` and the other comparisons.
+#[derive(Clone, Debug)]
+pub struct Operand {
+    /// With its quotes, if it has any.
+    typed: String,
+    text: String,
+    meaning: Scalar,
+}
+
+/// A value in a record.
+#[derive(Clone, Copy)]
+pub(super) struct ComparedValue<'a> {
+    pub bytes: &'a [u8],
+    /// False for a string, a key or a header, whose digits may also be an identifier.
+    pub is_json_number: bool,
+}
+
+/// A value that cannot be compared with an operand. It prints as a sentence with the remedy.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct TypeMismatch {
+    operand: String,
+    value: String,
+    kind: ValueKind,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq, Debug)]
+enum ValueKind {
+    Number,
+    NumberInText,
+    Time,
+    TimeOfDay,
+    Text,
+}
+
+/// The text inside a pair of single or double quotes.
+pub(super) fn inside_quotes(text: &str) -> Option<&str> {
+    let inside = |quote| text.strip_prefix(quote)?.strip_suffix(quote).filter(|inner: &&str| !inner.contains(quote));
+    ['"', '\''].into_iter().find_map(inside)
+}
+
+impl Operand {
+    /// A relative time, such as `-1h`, counts from `now_ms`.
+    pub(super) fn parse(typed: &str, now_ms: WallMillis) -> Operand {
+        let text = inside_quotes(typed).unwrap_or(typed);
+        let meaning = match relative_time(text, now_ms) {
+            Some(ms) => Scalar::Time(i128::from(ms) * NANOS_PER_MS),
+            None => Scalar::of(text),
+        };
+        Operand { typed: typed.to_owned(), text: text.to_owned(), meaning }
+    }
+
+    /// Without its quotes.
+    pub fn text(&self) -> &str {
+        &self.text
+    }
+
+    /// Rejects a malformed number or date, which would be ordered as text.
+    pub(super) fn check_ordered(&self) -> Result<(), String> {
+        let text = &self.text;
+        let is_separator = |c: char| ",'’_".contains(c) || c.is_whitespace();
+        let is_number_like = text.contains(is_separator)
+            && text.contains(|c: char| c.is_ascii_digit())
+            && text.trim_start_matches(['-', '+']).chars().all(|c| c.is_ascii_digit() || c == '.' || is_separator(c));
+        let is_date_like = starts_with_year(text) && text.as_bytes().get(7) == Some(&b'-');
+        let problem = match self.meaning {
+            Scalar::Text if self.is_quoted() => return Ok(()),
+            Scalar::Text if is_number_like => format!("the number {text} is ambiguous: write {NUMBER_EXAMPLES}"),
+            Scalar::Text if is_date_like => format!("{text} is not a valid time: write {TIME_EXAMPLES}"),
+            _ => return Ok(()),
+        };
+        Err(format!("{problem}. To compare it as text, put it in quotes"))
+    }
+
+    /// True for text that is clearly not meant as a number or a time.
+    pub(super) fn is_word(&self) -> bool {
+        !self.text.starts_with(|first: char| first.is_ascii_digit() || "+-.@".contains(first))
+    }
+
+    /// How the value is ordered relative to the operand.
+    pub(super) fn order(&self, value: ComparedValue<'_>) -> Result<Ordering, TypeMismatch> {
+        if self.is_spelled(value.bytes) {
+            return Ok(Ordering::Equal);
+        }
+        let text = str::from_utf8(value.bytes).unwrap_or_default();
+        let meaning = Scalar::of(text);
+        let as_text = || {
+            let is_text = match (&meaning, &self.meaning) {
+                (Scalar::Text, Scalar::Text) => true,
+                // A text that begins with a date is in the order of its date.
+                (Scalar::Text, Scalar::Time(_)) if starts_with_year(text) && starts_with_year(&self.text) => true,
+                (Scalar::Text | Scalar::Number(_), _) => self.is_quoted() && !value.is_json_number,
+                _ => false,
+            };
+            is_text.then(|| value.bytes.cmp(self.text.as_bytes()))
+        };
+        self.order_by_meaning(text, &meaning).or_else(as_text).ok_or_else(|| self.mismatch(value, &meaning))
+    }
+
+    pub(super) fn equals(&self, value: ComparedValue<'_>) -> Result<bool, TypeMismatch> {
+        if self.is_spelled(value.bytes) {
+            return Ok(true);
+        }
+        let is_literal = ["null", "true", "false", ""].contains(&&*self.text);
+        if is_literal {
+            return Ok(false);
+        }
+        let text = str::from_utf8(value.bytes).unwrap_or_default();
+        let meaning = Scalar::of(text);
+        match (&meaning, &self.meaning) {
+            (Scalar::Text, _) => return Ok(false),
+            (Scalar::Number(_), _) if value.is_json_number => {}
+            // The postal code 01234 is not 1234, and the hash 12e3 is not 12000.
+            (Scalar::Number(_), Scalar::Number(_))
+                if self.is_quoted() || !is_plain_decimal(text) || !is_plain_decimal(&self.text) =>
+            {
+                return Ok(false);
+            }
+            // Some identifiers are all digits, and others of the same kind are not.
+            (Scalar::Number(_), Scalar::Text) if self.check_ordered().is_ok() => return Ok(false),
+            _ => {}
+        }
+        self.order_by_meaning(text, &meaning).map(Ordering::is_eq).ok_or_else(|| self.mismatch(value, &meaning))
+    }
+
+    fn is_quoted(&self) -> bool {
+        self.typed.len() != self.text.len()
+    }
+
+    fn is_spelled(&self, bytes: &[u8]) -> bool {
+        bytes == self.text.as_bytes() || bytes == self.typed.as_bytes()
+    }
+
+    fn order_by_meaning(&self, text: &str, meaning: &Scalar) -> Option<Ordering> {
+        match (meaning, &self.meaning) {
+            (Scalar::Number(value), Scalar::Number(bound)) => Some(value.compare(bound)),
+            (Scalar::Time(value), Scalar::Time(bound)) | (Scalar::TimeOfDay(value), Scalar::TimeOfDay(bound)) => {
+                Some(value.cmp(bound))
+            }
+            (Scalar::Number(value), Scalar::Time(bound)) => Some(value.unix_nanos()?.cmp(bound)),
+            (Scalar::Time(_), Scalar::Number(_)) if time_nanos(&format!("{}-01", self.text)).is_some() => {
+                Some(text.trim_ascii().get(..4)?.cmp(&self.text))
+            }
+            (Scalar::Time(value), Scalar::Number(bound)) => Some(value.cmp(&bound.unix_nanos()?)),
+            _ => None,
+        }
+    }
+
+    fn mismatch(&self, value: ComparedValue<'_>, meaning: &Scalar) -> TypeMismatch {
+        let kind = match meaning {
+            Scalar::Number(_) if value.is_json_number => ValueKind::Number,
+            Scalar::Number(_) => ValueKind::NumberInText,
+            Scalar::Time(_) => ValueKind::Time,
+            Scalar::TimeOfDay(_) => ValueKind::TimeOfDay,
+            Scalar::Text => ValueKind::Text,
+        };
+        let front = String::from_utf8_lossy(&value.bytes[..value.bytes.len().min(4 * QUOTED_CHARS_MAX)]);
+        TypeMismatch { operand: self.text.clone(), value: front.chars().take(QUOTED_CHARS_MAX).collect(), kind }
+    }
+}
+
+impl TypeMismatch {
+    /// True if the value is neither a number nor a time.
+    pub fn is_text(&self) -> bool {
+        self.kind == ValueKind::Text
+    }
+}
+
+impl fmt::Display for TypeMismatch {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let TypeMismatch { operand, value, kind } = self;
+        let quoting = "put the operand in quotes to compare it as text";
+        write!(f, "cannot compare \"{operand}\" with the ")?;
+        match kind {
+            ValueKind::Number => write!(f, "number {value}. Write {NUMBER_EXAMPLES}"),
+            ValueKind::NumberInText => write!(f, "number {value}. Write {NUMBER_EXAMPLES}, or {quoting}"),
+            ValueKind::Time => write!(f, "time {value}. Write {TIME_EXAMPLES}"),
+            ValueKind::TimeOfDay => write!(f, "time of day {value}. Write a time such as 19:14:00"),
+            ValueKind::Text => write!(f, "text \"{value}\". If the field holds text, {quoting}"),
+        }
+    }
+}
+
+/// Reads `now`, `-1h`, `+30m`, `5 min ago`, or `@` and milliseconds since 1970.
+fn relative_time(text: &str, now_ms: WallMillis) -> Option<WallMillis> {
+    let text = text.trim();
+    match text.split_at_checked(1)? {
+        ("-", span) => now_ms.checked_sub(parse_span_ms(span)?),
+        ("+", span) => now_ms.checked_add(parse_span_ms(span)?),
+        ("@", ms) => parse_count(ms),
+        _ if text == "now" => Some(now_ms),
+        _ => now_ms.checked_sub(parse_span_ms(text.strip_suffix(" ago")?)?),
+    }
+}
+
+/// True for a number without leading zeros, a plus sign or an exponent.
+fn is_plain_decimal(number: &str) -> bool {
+    let unsigned = number.strip_prefix('-').unwrap_or(number);
+    !matches!(unsigned.as_bytes(), [b'0', b'0'..=b'9', ..])
+        && unsigned.bytes().all(|byte| byte.is_ascii_digit() || b".,".contains(&byte))
+}
