@@ -202,6 +202,11 @@ SUITES = [
                  "src/api/refusals src/api/handlers/delete_records.rs src/tools/policies.rs src/tools/topic_restore "
                  "src/cli/policies.rs src/cli/policy_rules.rs src/console/pages/topics docs/operate/topic-policies.md",
           extended=True, short=Part(cases="creation automatic_creation settings deletion commands")),
+    Suite("apply", "`ottla apply` and `export-config` with Ottla and Kafka 4.4: drift, deletions, lockout, startup",
+          pytest_folder("apply"),
+          covers="src/tools/seed src/tools/change_warnings src/cli/apply.rs src/cli/apply_at_startup.rs "
+                 "src/cli/export_config.rs docs/operate/apply.md",
+          extended=True, short=Part(cases="second_run invalid_file deleting_records")),
     Suite("public-api", "flags, settings, metrics, routes, JSON fields and the packages' APIs against their list",
           pytest_folder("public-api"),
           covers="src/exports src/legacy src/build.rs src/cli src/config src/metrics src/admin src/client src/tools "

@@ -15,6 +15,8 @@ fi
 [ $# -ge 1 ] || usage
 settings=$1
 shift
+# The broker applies the files that are mounted here, at every startup.
+if [ "${OTTLA_IN_CONTAINER:-}" = true ] && [ -d /etc/ottla/apply ]; then set -- "$@" --apply /etc/ottla/apply; fi
 if [ -n "$daemon" ]; then
   logs=${LOG_DIR:-$(dirname "$(readlink -f "$0")")/../logs}
   mkdir -p "$logs"

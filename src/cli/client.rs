@@ -36,7 +36,7 @@ const FIRST_REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
 const HEADING: &str = "Connection options";
 
 // The arguments that all clients share. A doc comment would become the help of a command that has none.
-#[derive(Args)]
+#[derive(Args, Default)]
 pub(super) struct ClientArgs {
     /// The bootstrap servers to connect to [default: the profile's bootstrap.servers, or localhost:9092]
     #[arg(long, short = 'B', global = true, value_name = "HOST:PORT,...", value_delimiter = ',')]
@@ -223,7 +223,7 @@ impl ClientProperties {
     }
 
     /// The principal, if the properties alone determine it.
-    fn principal(&self) -> Option<String> {
+    pub(super) fn principal(&self) -> Option<String> {
         if self.get("security.protocol").is_none_or(|name| name.eq_ignore_ascii_case("PLAINTEXT")) {
             return Some("User:ANONYMOUS".into());
         }

@@ -14,6 +14,8 @@ use std::time::Duration;
 use clap::{CommandFactory, FromArgMatches, Parser, Subcommand};
 
 mod acls;
+mod apply;
+mod apply_at_startup;
 mod backup;
 mod balance;
 mod balancing_view;
@@ -35,6 +37,7 @@ mod drain;
 mod dump;
 mod encryption;
 mod erase;
+mod export_config;
 mod fault;
 mod get;
 mod grammar;
@@ -139,7 +142,12 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     /// Run the broker (the default).
-    Start,
+    Start {
+        /// Once the broker runs, apply the files in this directory as `ottla apply` does, with the broker's own
+        /// permissions. Nothing is deleted. A failure is logged, and the broker keeps running.
+        #[arg(long, value_name = "DIR")]
+        apply: Option<PathBuf>,
+    },
     Dev(dev::DevArgs),
     /// Validate the configuration, and print each setting with its value and source.
     ///
@@ -194,7 +202,7 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
         Ok(cli) => cli,
         Err(wrong) => return explain(&wrong, words.iter().any(|word| word == "storage")),
     };
-    let is_broker = matches!(cli.command, None | Some(Command::Start));
+    let is_broker = matches!(cli.command, None | Some(Command::Start { .. }));
     if let Some(Command::Dev(dev)) = &cli.command {
         // Here, --data-dir is not log.dirs, but the parent of each node's directory.
         return match sources(&cli, None, Vec::new()) {
@@ -221,7 +229,7 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
         Some(Command::Schemas(schemas)) => return schemas.run(),
         Some(Command::Completion(completion)) => return completion.run(Cli::command()),
         Some(Command::Storage(storage)) if !storage.needs_settings() => return storage.run_alone(),
-        Some(Command::Start | Command::Dev(_) | Command::Config) | None => {}
+        Some(Command::Start { .. } | Command::Dev(_) | Command::Config) | None => {}
         Some(Command::Backup(_) | Command::Recover(_) | Command::Storage(_)) => {}
         Some(Command::Import(_) | Command::Export(_) | Command::RestoreCluster(_)) => {}
     }
@@ -244,7 +252,10 @@ fn run_with_broker_flags(words: &[OsString]) -> ExitCode {
         Some(Command::Import(import)) => import.run(&with_host_name(loaded).config),
         Some(Command::Export(export)) => export.run(&with_host_name(loaded).config),
         Some(Command::Storage(storage)) => storage.run(&with_host_name(loaded)),
-        _ => serving::serve(with_host_name(loaded), cluster_id, &signals),
+        Some(Command::Start { apply: Some(directory) }) => {
+            client::with_schema_stack(|| serving::serve(with_host_name(loaded), cluster_id, Some(&directory), &signals))
+        }
+        _ => serving::serve(with_host_name(loaded), cluster_id, None, &signals),
     }
 }
 

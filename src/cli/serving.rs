@@ -1,11 +1,13 @@
 //! The life of a broker's process: from its start to its exit, or to the restart that rebuilds a damaged index.
 
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::pin::pin;
 use std::process::{Command, ExitCode};
 use std::thread::available_parallelism;
 use std::time::Duration;
 
+use super::apply_at_startup::apply_at_startup;
 use super::signals::Signals;
 use super::{CLOSE_TIMEOUT, logging, refuse};
 use crate::api::loggers::ApplyFilter;
@@ -13,7 +15,8 @@ use ottla_base::env::Env;
 use ottla_config::Loaded;
 use ottla_server::{AfterStop, Start, start_with_notice, workers_max};
 
-pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, signals: &Signals) -> ExitCode {
+/// `seed` is the directory to apply once the broker runs.
+pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, seed: Option<&Path>, signals: &Signals) -> ExitCode {
     let (filter, apply, flush_log) = logging::start();
     let mut builder = tokio::runtime::Builder::new_multi_thread();
     let workers_max = workers_max(&loaded.config);
@@ -25,7 +28,7 @@ pub(super) fn serve(loaded: Loaded, cluster_id: Option<String>, signals: &Signal
         Err(failure) => return refuse(&format!("cannot start the runtime: {failure}"), 1),
     };
     let (env, start) = (Env::real(), Start { loaded, cluster_id, announce: true });
-    let (ended, after) = runtime.block_on(run(&env, start, (filter, apply), signals));
+    let (ended, after) = runtime.block_on(run(&env, start, (filter, apply), seed, signals));
     if after == AfterStop::Abandon {
         flush_log();
         signal_hook::low_level::exit(1);
@@ -53,6 +56,7 @@ async fn run(
     env: &Env,
     start: Start,
     (filter, apply): (String, ApplyFilter),
+    seed: Option<&Path>,
     signals: &Signals,
 ) -> (Result<(), String>, AfterStop) {
     // A signal sent as soon as the broker is seen to be ready must already lead to a controlled shutdown.
@@ -70,6 +74,7 @@ async fn run(
             Ok(())
         }
         reason = server.failed() => Err(reason),
+        never = Box::pin(apply_at_startup(&server, seed)) => match never {},
     };
     server.stop().await;
     let after = AfterStop::of(&services);

@@ -17,11 +17,12 @@
 //! * [`records`]: converting between lines of text and records.
 //! * [`redrive`]: returning dead-letter records to their original topics.
 //! * [`remote_registry`]: the subjects and schemas of a schema registry.
-//! * [`seed`]: loading topics, schemas and records from a directory, for `ottla dev`.
+//! * [`seed`]: making a cluster match the files in a directory, and writing those files.
 //! * [`topic_restore`]: restoring one topic from backups into a running cluster.
 //! * [`upgrade`]: the status of a rolling upgrade, and its finalization.
 //!
-//! Test suites in `compat-tests`: `commands`, `public-api`, `migrate`, `twin-tools`, `http-limits`, `policies`.
+//! Test suites in `compat-tests`: `commands`, `public-api`, `migrate`, `twin-tools`, `http-limits`, `policies`,
+//! `apply`.
 
 pub mod access;
 pub mod balancing;

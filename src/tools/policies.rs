@@ -13,7 +13,7 @@ use ottla_client::{
     TopicDescription,
 };
 use ottla_config::topic_policies::{TOPIC_POLICIES, TopicOutline, TopicPolicies, TopicPolicy, TopicViolation};
-use ottla_config::{TOPIC_ROWS, broker_row};
+use ottla_config::{SettingRow, TOPIC_ROWS, broker_row};
 
 const REGISTRY_TOPIC: &str = "ottla.registry.topic";
 
@@ -67,6 +67,24 @@ impl ClusterPolicies {
         let mut matching = self.policies.matching(topic);
         matching.retain(|policy| policy.has_deletion_protection || !self.is_registry(topic));
         matching
+    }
+
+    /// A topic that is created with the broker's defaults.
+    pub(crate) fn default_topic(&self) -> TopicOutline {
+        let count = |key: &str| self.broker.get(key).and_then(|value| value.parse().ok()).unwrap_or(1);
+        let inherited = |row: &SettingRow| {
+            let of_broker = row.synonyms.iter().find_map(|(key, unit_ms)| {
+                let value = self.broker.get(*key)?;
+                let scaled = value.parse::<i64>().ok().filter(|number| *number > 0);
+                Some(scaled.map_or_else(|| value.clone(), |number| number.saturating_mul(*unit_ms).to_string()))
+            });
+            Some((row.name.to_owned(), of_broker.or(row.default.map(str::to_owned))?))
+        };
+        TopicOutline {
+            partitions: count("num.partitions"),
+            replication_factor: count("default.replication.factor"),
+            settings: TOPIC_ROWS.iter().filter_map(inherited).collect(),
+        }
     }
 
     fn is_registry(&self, topic: &str) -> bool {
@@ -131,11 +149,12 @@ impl ClusterPolicies {
 }
 
 /// Kafka and earlier versions of Ottla store any unknown setting and ignore it, so they accept an invalid value.
-async fn check_support(client: &KafkaClient) -> Result<(), String> {
+pub(crate) async fn check_support(client: &KafkaClient) -> Result<(), ClientError> {
+    const UNSUPPORTED: &str = "the cluster does not support topic policies: it is not Ottla, or runs an older version";
     match store(client, Some("invalid".to_owned()), true).await {
-        Ok(()) => Err("the cluster does not support topic policies: it is not Ottla, or runs an older version".into()),
+        Ok(()) => Err(ClientError::Invalid(UNSUPPORTED.into())),
         Err(error) if error.code() == ErrorCode::InvalidConfig => Ok(()),
-        Err(error) => Err(error.into()),
+        Err(error) => Err(error),
     }
 }
 

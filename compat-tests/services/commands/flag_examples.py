@@ -192,6 +192,10 @@ ELSEWHERE = {
     "get --proto --subject --schema-version --message": "services/serialization/test_reading.py",
     "get --key-proto --key-subject --key-message": "services/serialization/test_reading.py",
     "consume --follow": "services/commands/flag_cases.py",
+    "apply --dry-run --prune --delete-records --exclude --skip --allow-lockout --yes --registry-url":
+        "operations/apply/test_apply.py",
+    "export-config --exclude --skip --registry-url": "operations/apply/test_apply.py",
+    "start --apply": "operations/apply/test_clusters.py",
     "produce --delay": "queues/test_delays.py",
     "status --history": "services/commands/flag_cases.py",
     "storage format --add-scram": "operations/monitoring/refusals.py",

@@ -34,7 +34,7 @@ ARGUMENTS = {
     "restore-topic": "backup --topic t", "schemas show": "s", "schemas register": "s s.avsc",
     "schemas check": "s s.avsc", "schemas delete": "s",
     "policies describe": "p", "policies create": "p --topics policed", "policies set": "p --partitions ..5",
-    "policies delete": "p",
+    "policies delete": "p", "apply": "seed", "export-config": "seed",
     "docs": "apis", "completion": "bash", "verify": "backup", "dump": "backup", "restore": "missing restored",
     "backup": "copy", "import": "missing", "export": "missing", "storage format": "-t AAAAAAAAAAAAAAAAAAAAAQ",
     "storage feature-dependencies": "-f metadata.version=7",
@@ -74,6 +74,8 @@ def site(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Site]:
         assert _run(site, ["backup", "backup", "--data-dir", str(site.node().data)])[0] == 0
         site.await_registry()
         (site.work / "s.avsc").write_text('"string"')
+        (site.work / "seed").mkdir()
+        (site.work / "seed" / "t.properties").write_text("")
         yield site
 
 

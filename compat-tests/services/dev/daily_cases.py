@@ -10,12 +10,12 @@ from pathlib import Path
 from typing import Any
 
 import pytest
-from confluent_kafka import Producer
+from confluent_kafka import Producer, ShareConsumer
 from confluent_kafka.admin import AdminClient
 from running import Dev, dev, http, ottla
 
 from harness.broker import free_ports
-from harness.waiting import LIMIT_S
+from harness.waiting import LIMIT_S, until
 
 PAYMENT = {"type": "record", "name": "Payment", "fields": [
     {"name": "amount", "type": {"type": "bytes", "logicalType": "decimal", "precision": 9, "scale": 2}}]}
@@ -122,6 +122,27 @@ def test_seed_twice(work: Path) -> None:
             assert [len(values(broker, topic)) for topic in ("greetings", "orders", "payments")] == [2, 1, 2]
 
 
+def test_seed_keeps_old_records(work: Path) -> None:
+    """The topic `limited` shows that retention has run."""
+    old = '{"timestamp": 1500000000000, "value": "old"}\n'
+    files = {"kept.jsonl": old, "limited.jsonl": old, "limited.properties": "retention.ms=7d"}
+    retention = ["-o", "log.retention.check.interval.ms=100", "-o", "log.initial.task.delay.ms=0"]
+    with dev(work, "--seed", seeded(work, files), *retention) as broker:
+        until("retention deletes the record", lambda: not values(broker, "limited"))
+        assert values(broker, "kept") == ["old"]
+
+
+def test_seed_of_a_queue(work: Path) -> None:
+    """ACLs do not prevent a directory for production from being used."""
+    files = {"jobs.txt": "first", "groups/workers.properties": "share.auto.offset.reset=earliest",
+             "acls.json": '[{"principal": "User:a", "operation": "all", "resource_type": "cluster"}]'}
+    with dev(work, "--seed", seeded(work, files)) as broker:
+        settings = {"bootstrap.servers": broker.addresses["bootstrap_servers"], "group.id": "workers"}
+        with ShareConsumer(settings) as worker:
+            worker.subscribe(["jobs"])
+            assert [job.value() for job in until("a job", lambda: list(worker.poll(0.2)))] == [b"first"]
+
+
 def test_seed_beside_a_running_application(work: Path) -> None:
     """A producer that keeps reconnecting does not create the topic before the seed does."""
     (port,) = free_ports(1)
@@ -140,7 +161,7 @@ def test_seed_beside_a_running_application(work: Path) -> None:
     ({"t.properties": "\npartitions=many"}, 2, "t.properties: line 2: invalid value"),
     ({"t.txt": "a", "t.jsonl": ""}, 2, "already has this topic's records"),
     ({"a b.txt": "a"}, 2, "a b.txt: invalid topic name"),
-    ({"t.properties": "retension.ms=1"}, 1, "t.properties: cannot create the topic"),
+    ({"t.properties": "retension.ms=1"}, 1, "t.properties: line 1: cannot create topic t"),
     ({"t-value.avsc": '{"type": "reckord"}'}, 1, "t-value.avsc: cannot register subject t-value"),
 ], ids=["empty", "json", "partitions", "twice", "name", "setting", "schema"])
 def test_wrong_seed(work: Path, files: dict[str, str], code: int, said: str) -> None:

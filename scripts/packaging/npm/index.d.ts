@@ -11,10 +11,15 @@ export interface StartOptions {
   nodes?: number;
   /** Settings as in server.properties. */
   settings?: Readonly<Record<string, string | number | boolean>>;
-  /** The path of a server.properties file. */
+  /** The path of a server.properties file. It is resolved like `seed`. */
   config?: string;
-  /** The path of a directory with topics, schemas and records, as for `ottla dev --seed`. */
+  /**
+   * The path of a directory with topics, schemas and records, as for `ottla dev --seed`. A relative path that the
+   * working directory lacks is resolved from the calling file.
+   */
   seed?: string;
+  /** The settings of each group, such as `{ workers: { "share.auto.offset.reset": "earliest" } }`. */
+  groups?: Readonly<Record<string, Readonly<Record<string, string | number | boolean>>>>;
   /** The startup timeout in milliseconds. Default: 30,000. */
   timeoutMs?: number;
 }

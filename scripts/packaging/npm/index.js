@@ -4,8 +4,9 @@
 const { OttlaError } = require("./error.js");
 const { faultsAt } = require("./faults.js");
 const { Process } = require("./process.js");
+const { applyGroups, callerOf, resolve } = require("./seed.js");
 
-const OPTIONS = ["topics", "nodes", "settings", "config", "seed", "timeoutMs"];
+const OPTIONS = ["topics", "nodes", "settings", "config", "seed", "groups", "timeoutMs"];
 // Where Node lacks the symbol, compilers of `await using` look for the second one.
 /** @type {typeof Symbol.asyncDispose} */
 const DISPOSE = Symbol.asyncDispose ?? Symbol.for("Symbol.asyncDispose");
@@ -17,15 +18,18 @@ async function start(options = {}) {
   }
   const unknown = Object.keys(options).find((name) => !OPTIONS.includes(name));
   if (unknown) throw new TypeError(`start() has no option ${unknown}; valid options: ${OPTIONS.join(", ")}`);
-  const { topics = [], nodes = 1, settings = {}, config, seed, timeoutMs = 30_000 } = options;
+  const { topics = [], nodes = 1, settings = {}, config, seed, groups = {}, timeoutMs = 30_000 } = options;
   if (!Array.isArray(topics)) throw new TypeError('topics must be an array, such as ["orders:3"]');
 
   const flags = Object.entries(settings).map(([key, value]) => `--override=${key}=${value}`);
-  if (config !== undefined) flags.push(`--config=${config}`);
-  if (seed !== undefined) flags.push(`--seed=${seed}`);
+  const caller = callerOf(start);
+  if (config !== undefined) flags.push(`--config=${resolve(config, caller)}`);
+  if (seed !== undefined) flags.push(`--seed=${resolve(seed, caller)}`);
   const dev = new Process([`--nodes=${nodes}`, ...flags, "--", ...topics]);
   try {
-    return broker(dev, await dev.waitUntilReady(timeoutMs));
+    const started = broker(dev, await dev.waitUntilReady(timeoutMs));
+    if (Object.keys(groups).length > 0) await applyGroups(groups, started);
+    return started;
   } catch (error) {
     await dev.stop();
     throw error;

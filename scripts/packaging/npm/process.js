@@ -98,4 +98,4 @@ function openLogFile() {
   }
 }
 
-module.exports = { Process };
+module.exports = { Process, PROGRAM };

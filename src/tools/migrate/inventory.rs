@@ -49,10 +49,10 @@ pub(super) struct TopicInventory {
 }
 
 /// For each partition the offsets from its log start to its high watermark, or why they are not known.
-pub(super) type LogExtents = BTreeMap<PartitionName, Result<Range<Offset>, String>>;
+pub(crate) type LogExtents = BTreeMap<PartitionName, Result<Range<Offset>, String>>;
 
 impl WholeNamePattern {
-    pub(super) fn matches(&self, name: &str) -> bool {
+    pub(crate) fn matches(&self, name: &str) -> bool {
         self.whole.is_match(name)
     }
 }
@@ -155,7 +155,7 @@ pub(super) fn is_included(patterns: &[WholeNamePattern], name: &str) -> bool {
 }
 
 /// The extents of some partitions.
-pub(super) async fn extents(client: &KafkaClient, names: &[PartitionName]) -> LogExtents {
+pub(crate) async fn extents(client: &KafkaClient, names: &[PartitionName]) -> LogExtents {
     let starts = offsets_at(client, names, EARLIEST, Visible::Everything).await;
     let answered: Vec<_> = starts.iter().filter(|(_, start)| start.is_ok()).map(|(name, _)| name.clone()).collect();
     let mut ends = offsets_at(client, &answered, LATEST, Visible::Everything).await;

@@ -10,4 +10,5 @@ pub mod check;
 pub mod compare;
 mod inventory;
 
+pub(crate) use inventory::extents;
 pub use inventory::{MovedTopics, WholeNamePattern};

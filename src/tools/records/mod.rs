@@ -28,6 +28,7 @@ mod lookup;
 mod operand;
 mod partitioner;
 mod position;
+pub(crate) mod preflight;
 mod printer;
 mod producer;
 mod producing;

@@ -168,6 +168,13 @@ pub fn check_rules(response: &Value) -> Result<(), String> {
 }
 
 impl LoadedSchema {
+    /// A schema that is about to be registered, for checking records. Its ID is 0.
+    pub(crate) fn unregistered(schema_type: SchemaType, parsed: ParsedSchema) -> Result<LoadedSchema, SchemaError> {
+        let codec = parsed.codec(&mut WorkBudget::new(STEPS_MAX))?;
+        let messages = parsed.message_types().into_iter().filter(|(_, indexes)| indexes.len() == 1).collect();
+        Ok(LoadedSchema { id: SchemaRef::Id(0), schema_type, parsed, version: None, rules: Ok(()), codec, messages })
+    }
+
     /// Appends the JSON of a key or a value, and returns the indexes of its Protobuf message.
     pub fn decode(&self, style: JsonStyle, framed: &Framed<'_>, out: &mut String) -> Result<Vec<i32>, SchemaError> {
         let (indexes, payload) = framed.open(self.schema_type)?;

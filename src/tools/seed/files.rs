@@ -1,26 +1,37 @@
 //! Reads a seed directory. The name of a file says what it holds.
 //!
-//! Invariant: a file is used, reported in a warning, or an error. Only hidden files, READMEs, Markdown files and
-//! subdirectories, which hold Protobuf imports, are passed over.
+//! Invariant: a file is used, reported in a warning, or an error. Only hidden files, READMEs, Markdown files and the
+//! subdirectories that hold Protobuf imports are passed over.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use super::json_files::{SeedQuotas, SubjectEntry, parse_acls, parse_policies, parse_quotas, parse_subjects};
+use super::names::{ACLS, GROUPS, POLICIES, QUOTAS, SUBJECTS, is_ignored, name_of};
+use super::settings::{PARTITIONS, REPLICATION_FACTOR, SettingsFile};
+use super::target::ResourceKind;
 use crate::proto_imports::{find_imports, import_names};
-use crate::quantities::setting_value;
 use crate::remote_registry::{DraftReference, SchemaDraft};
 use ottla_base::ids::check_topic_name;
-use ottla_client::TopicPlan;
-use ottla_config::{PropertyEntry, ReadText, parse_properties};
+use ottla_config::ReadText;
+use ottla_config::topic_policies::TopicPolicies;
+use ottla_security::acl::Acl;
 
-const FILE_NAMES: &str = "TOPIC.properties, TOPIC.jsonl, TOPIC.txt, SUBJECT.avsc, SUBJECT.proto or SUBJECT.schema.json";
+const FILE_NAMES: &str = "TOPIC.properties, TOPIC.jsonl, TOPIC.txt, SUBJECT.avsc, SUBJECT.proto, SUBJECT.schema.json, \
+                          groups/GROUP.properties, acls.json, quotas.json, policies.json or subjects.json";
 
-/// The content of a seed directory.
+/// The content of a seed directory. A kind of resource without files is left alone, and is never pruned.
 #[derive(Default)]
 pub struct Seed {
-    /// Each follows the schemas that it imports.
+    pub(super) directory: PathBuf,
+    /// Each follows the schemas that it refers to.
     pub(super) schemas: Vec<SeedSchema>,
+    pub(super) subjects: BTreeMap<String, SubjectEntry>,
     pub(super) topics: BTreeMap<String, SeedTopic>,
+    pub(super) groups: Option<BTreeMap<String, SettingsFile>>,
+    pub(super) acls: Option<BTreeSet<Acl>>,
+    pub(super) quotas: Option<SeedQuotas>,
+    pub(super) policies: Option<TopicPolicies>,
     pub warnings: Vec<String>,
 }
 
@@ -31,9 +42,11 @@ pub(super) struct SeedSchema {
 }
 
 pub(super) struct SeedTopic {
-    pub plan: TopicPlan,
-    /// The file that an error in creating the topic names.
-    pub file: PathBuf,
+    /// `None`: the cluster's default for a new topic, and any number for an existing one.
+    pub partitions: Option<i32>,
+    pub replicas: Option<i16>,
+    /// Without a properties file, it is empty and names the record file.
+    pub settings: SettingsFile,
     pub records: Option<SeedRecords>,
 }
 
@@ -46,13 +59,14 @@ pub(super) struct SeedRecords {
 impl Seed {
     /// The error names the file.
     pub fn read(directory: &Path, read_text: ReadText) -> Result<Seed, String> {
-        let listed = std::fs::read_dir(directory).and_then(|entries| entries.map(|it| Ok(it?.path())).collect());
-        let mut files: Vec<PathBuf> = listed.map_err(|why| format!("{}: {why}", directory.display()))?;
-        files.sort();
-        let mut seed = Seed::default();
-        for file in files.iter().filter(|file| !file.is_dir()) {
-            seed.add(file, read_text)?;
+        let mut files = list(directory)?;
+        // The references in this file replace the search for imported files.
+        files.sort_by_key(|file| !file_name(file).eq_ignore_ascii_case(SUBJECTS));
+        let mut seed = Seed { directory: directory.to_owned(), ..Seed::default() };
+        for file in files {
+            if file.is_dir() { seed.add_directory(&file, read_text)? } else { seed.add(&file, read_text)? }
         }
+        seed.order_schemas()?;
         for SeedSchema { file, subject, .. } in seed.schemas.iter().filter(|it| seed.topics.contains_key(&it.subject)) {
             let file = file.display();
             seed.warnings.push(format!(
@@ -60,7 +74,7 @@ impl Seed {
                  after subject {subject}-value instead of {subject}"
             ));
         }
-        if seed.schemas.is_empty() && seed.topics.is_empty() {
+        if seed.is_empty() {
             return Err(format!("{} has no seed files: expected {FILE_NAMES}", directory.display()));
         }
         Ok(seed)
@@ -68,21 +82,66 @@ impl Seed {
 
     /// Takes over a topic of the command line if the seed has files for it. Returns whether it has.
     pub fn adopt(&mut self, name: &str, partitions: Option<i32>) -> bool {
-        let Some(SeedTopic { plan, .. }) = self.topics.get_mut(name) else { return false };
-        plan.partitions = partitions.or(plan.partitions);
+        let Some(topic) = self.topics.get_mut(name) else { return false };
+        topic.partitions = partitions.or(topic.partitions);
         true
     }
 
+    /// Forgets the files of one kind.
+    pub fn skip(&mut self, kind: ResourceKind) {
+        match kind {
+            ResourceKind::Topics => self.topics.clear(),
+            ResourceKind::Records => self.topics.values_mut().for_each(|topic| topic.records = None),
+            ResourceKind::Groups => self.groups = None,
+            ResourceKind::Schemas => self.schemas.clear(),
+            ResourceKind::Acls => self.acls = None,
+            ResourceKind::Quotas => self.quotas = None,
+            ResourceKind::Policies => self.policies = None,
+            ResourceKind::Settings => {}
+        }
+    }
+
+    pub fn is_empty(&self) -> bool {
+        let has_json = self.acls.is_some() || self.quotas.is_some() || self.policies.is_some();
+        self.topics.is_empty() && self.schemas.is_empty() && self.groups.iter().all(BTreeMap::is_empty) && !has_json
+    }
+
+    /// True if it has schemas, or records that may need one.
+    pub fn uses_registry(&self) -> bool {
+        !self.schemas.is_empty() || self.topics.values().any(|topic| topic.records.is_some())
+    }
+
+    /// Puts the path of a file before a message.
+    pub(super) fn blame(&self, file_name: &str, message: &str) -> String {
+        format!("{}: {message}", self.directory.join(file_name).display())
+    }
+
     fn add(&mut self, file: &Path, read_text: ReadText) -> Result<(), String> {
-        let name = file.file_name().unwrap_or_default().to_string_lossy();
+        let name = file_name(file);
+        let in_file = |why: String| format!("{}: {why}", file.display());
+        match &*name.to_ascii_lowercase() {
+            ACLS => {
+                let (acls, warnings) = parse_acls(&read_text(file)?).map_err(in_file)?;
+                self.warnings.extend(warnings.into_iter().map(in_file));
+                self.acls.get_or_insert_default().extend(acls);
+            }
+            QUOTAS => self.quotas = Some(parse_quotas(&read_text(file)?).map_err(in_file)?),
+            POLICIES => self.policies = Some(parse_policies(&read_text(file)?).map_err(in_file)?),
+            SUBJECTS => self.subjects = parse_subjects(&read_text(file)?).map_err(in_file)?,
+            _ => return self.add_by_extension(file, read_text),
+        }
+        Ok(())
+    }
+
+    fn add_by_extension(&mut self, file: &Path, read_text: ReadText) -> Result<(), String> {
+        let name = file_name(file);
         let (stem, extension) = name.rsplit_once('.').unwrap_or((&name, ""));
+        let stem = &name_of(stem);
         let in_file = |why: String| format!("{}: {why}", file.display());
         match &*extension.to_ascii_lowercase() {
-            _ if name.starts_with('.') || stem == "README" => Ok(()),
-            "md" => Ok(()),
             "properties" => {
-                let text = read_text(file)?;
-                self.topic(stem, file).and_then(|topic| topic.configure(file, &text)).map_err(in_file)
+                let settings = SettingsFile::parse(file, &read_text(file)?).map_err(in_file)?;
+                self.topic(stem, file).map_err(in_file)?.configure(settings)
             }
             kind @ ("jsonl" | "ndjson" | "txt") => {
                 let records = SeedRecords { file: file.to_owned(), is_json: kind != "txt" };
@@ -94,20 +153,23 @@ impl Seed {
                     None => Ok(()),
                 }
             }
-            "avsc" => self.add_schema(file, (stem, "AVRO"), read_text(file)?),
+            "avsc" => self.add_schema(file, stem, "AVRO", read_text(file)?),
             "proto" => {
                 let text = read_text(file)?;
-                for import in find_imports(file, &text, &[], read_text).map_err(in_file)? {
-                    self.add_schema(&import.file, (&import.name, "PROTOBUF"), import.text)?;
+                let known = Vec::from_iter(self.references(stem).into_iter().map(|reference| reference.name));
+                let known = Vec::from_iter(known.iter().map(String::as_str));
+                for import in find_imports(file, &text, &known, read_text).map_err(in_file)? {
+                    self.add_schema(&import.file, &import.name, "PROTOBUF", import.text)?;
                 }
-                self.add_schema(file, (stem, "PROTOBUF"), text)
+                self.add_schema(file, stem, "PROTOBUF", text)
             }
             "json" if [".schema", "-key", "-value"].iter().any(|ending| stem.ends_with(ending)) => {
-                self.add_schema(file, (stem.strip_suffix(".schema").unwrap_or(stem), "JSON"), read_text(file)?)
+                self.add_schema(file, stem.strip_suffix(".schema").unwrap_or(stem), "JSON", read_text(file)?)
             }
             "json" => Err(in_file(format!(
                 "cannot tell whether this file holds records or a schema. Name it {stem}.jsonl for one record per \
-                 line, or {stem}.schema.json for a JSON Schema"
+                 line, or {stem}.schema.json for a JSON Schema. The other JSON files are {ACLS}, {QUOTAS}, {POLICIES} \
+                 and {SUBJECTS}"
             ))),
             _ => {
                 self.warnings
@@ -117,16 +179,41 @@ impl Seed {
         }
     }
 
+    fn add_directory(&mut self, directory: &Path, read_text: ReadText) -> Result<(), String> {
+        let has_extension = |file: &Path, it: &str| file.extension().is_some_and(|own| own.eq_ignore_ascii_case(it));
+        if file_name(directory) != GROUPS {
+            // A volume may have a directory that cannot be read, such as lost+found.
+            if list(directory).unwrap_or_default().iter().any(|file| has_extension(file, "properties")) {
+                let directory = directory.display();
+                self.warnings
+                    .push(format!("{directory}: ignored, because the only directory that is read is {GROUPS}"));
+            }
+            return Ok(());
+        }
+        let groups = self.groups.get_or_insert_default();
+        for file in list(directory)?.iter().filter(|file| !file.is_dir() && !has_extension(file, "proto")) {
+            let in_file = |why: String| format!("{}: {why}", file.display());
+            if has_extension(file, "properties") {
+                let group = name_of(&file.file_stem().unwrap_or_default().to_string_lossy());
+                groups.insert(group, SettingsFile::parse(file, &read_text(file)?).map_err(in_file)?);
+            } else {
+                self.warnings.push(in_file("ignored, because the name is not GROUP.properties".into()));
+            }
+        }
+        Ok(())
+    }
+
     fn topic(&mut self, name: &str, file: &Path) -> Result<&mut SeedTopic, String> {
         check_topic_name(name).map_err(|why| format!("invalid topic name: {why}"))?;
-        let plan = TopicPlan { name: name.to_owned(), ..TopicPlan::default() };
-        Ok(self.topics.entry(name.to_owned()).or_insert(SeedTopic { plan, file: file.to_owned(), records: None }))
+        let topic = SeedTopic { partitions: None, replicas: None, settings: SettingsFile::empty(file), records: None };
+        Ok(self.topics.entry(name.to_owned()).or_insert(topic))
     }
 
     fn add_schema(
         &mut self,
         file: &Path,
-        (subject, schema_type): (&str, &'static str),
+        subject: &str,
+        schema_type: &'static str,
         text: String,
     ) -> Result<(), String> {
         let text = text.replace("\r\n", "\n");
@@ -141,28 +228,75 @@ impl Seed {
             }
             None => {}
         }
-        let imports = if schema_type == "PROTOBUF" { import_names(&text) } else { Vec::new() };
-        let known = imports.into_iter().filter(|name| self.schemas.iter().any(|schema| schema.subject == *name));
-        let references = known.map(|name| DraftReference { name: name.into(), subject: name.into(), version: None });
-        let draft = SchemaDraft { schema_type, references: references.collect(), text, normalize: false };
+        let mut references = self.references(subject);
+        for name in if schema_type == "PROTOBUF" { import_names(&text) } else { Vec::new() } {
+            if self.schemas.iter().any(|it| it.subject == name) && !references.iter().any(|it| it.name == name) {
+                references.push(DraftReference { name: name.into(), subject: name.into(), version: None });
+            }
+        }
+        let draft = SchemaDraft { schema_type, references, text, normalize: false };
         self.schemas.push(SeedSchema { file: file.to_owned(), subject: subject.to_owned(), draft });
+        Ok(())
+    }
+
+    fn references(&self, subject: &str) -> Vec<DraftReference> {
+        let entries = self.subjects.get(subject).into_iter().flat_map(|entry| &entry.references);
+        entries.map(|it| DraftReference { name: it.name.clone(), subject: it.subject.clone(), version: None }).collect()
+    }
+
+    /// Moves each schema behind those that it refers to.
+    fn order_schemas(&mut self) -> Result<(), String> {
+        let defined = BTreeSet::from_iter(self.schemas.iter().map(|schema| &schema.subject));
+        for SubjectEntry { subject, references, line, .. } in self.subjects.values() {
+            let mut named = std::iter::once(subject).chain(references.iter().map(|reference| &reference.subject));
+            if let Some(missing) = named.find(|subject| !defined.contains(subject)) {
+                return Err(self.blame(SUBJECTS, &format!("line {line}: subject {missing} has no schema file")));
+            }
+        }
+        let mut waiting = std::mem::take(&mut self.schemas);
+        let mut placed = BTreeSet::new();
+        while !waiting.is_empty() {
+            let is_ready = |schema: &SeedSchema| schema.draft.references.iter().all(|it| placed.contains(&it.subject));
+            let (ready, rest): (Vec<_>, Vec<_>) = waiting.into_iter().partition(is_ready);
+            if ready.is_empty() {
+                return Err(self.blame(SUBJECTS, &format!("the references of {} form a cycle", rest[0].subject)));
+            }
+            placed.extend(ready.iter().map(|schema| schema.subject.clone()));
+            self.schemas.extend(ready);
+            waiting = rest;
+        }
         Ok(())
     }
 }
 
 impl SeedTopic {
-    fn configure(&mut self, file: &Path, text: &str) -> Result<(), String> {
-        self.file = file.to_owned();
-        for (key, PropertyEntry { value, line }) in parse_properties(text)? {
-            let value = value.trim();
-            let invalid = || format!("line {line}: invalid value \"{value}\" for {key}: expected a positive number");
-            let count = || value.parse::<i32>().ok().filter(|count| *count > 0).ok_or_else(invalid);
-            match key.as_str() {
-                "partitions" | "num.partitions" => self.plan.partitions = Some(count()?),
-                "replication.factor" => self.plan.replicas = Some(count()?.try_into().map_err(|_| invalid())?),
-                _ => self.plan.settings.push((key.clone(), setting_value(&key, value))),
+    fn configure(&mut self, mut settings: SettingsFile) -> Result<(), String> {
+        for key in ["num.partitions", PARTITIONS, REPLICATION_FACTOR] {
+            let Some(value) = settings.values.remove(key) else { continue };
+            let invalid =
+                || settings.blame(key, &format!("invalid value \"{value}\" for {key}: expected a positive number"));
+            let count = value.parse::<i32>().ok().filter(|count| *count > 0).ok_or_else(invalid)?;
+            if key == REPLICATION_FACTOR {
+                self.replicas = Some(count.try_into().map_err(|_| invalid())?);
+            } else {
+                self.partitions = Some(count);
+                settings.lines.insert(PARTITIONS.to_owned(), settings.lines[key]);
             }
         }
+        self.settings = settings;
         Ok(())
     }
+}
+
+/// The entries of a directory that may belong to a seed, sorted.
+fn list(directory: &Path) -> Result<Vec<PathBuf>, String> {
+    let listed = std::fs::read_dir(directory).and_then(|entries| entries.map(|it| Ok(it?.path())).collect());
+    let mut files: Vec<PathBuf> = listed.map_err(|why| format!("{}: {why}", directory.display()))?;
+    files.retain(|file| !is_ignored(&file_name(file)));
+    files.sort();
+    Ok(files)
+}
+
+fn file_name(file: &Path) -> String {
+    file.file_name().unwrap_or_default().to_string_lossy().into_owned()
 }

@@ -9,6 +9,7 @@ import pytest
 
 from ._broker import Broker, start
 from ._error import OttlaError
+from ._seed import resolve
 
 LOG_LINES_MAX = 200
 
@@ -17,7 +18,8 @@ LOG_LINES_MAX = 200
 def ottla_broker(request: pytest.FixtureRequest) -> Iterator[Broker]:
     """A new broker for each test. `@pytest.mark.ottla("orders:3", nodes=3)` takes the arguments of `ottla.start`."""
     marker = request.node.get_closest_marker("ottla") or pytest.mark.ottla.mark
-    with _start_or_fail(*marker.args, **marker.kwargs) as broker:
+    paths = {name: resolve(path, request.path) for name in ("seed", "config") if (path := marker.kwargs.get(name))}
+    with _start_or_fail(*marker.args, **{**marker.kwargs, **paths}) as broker:
         yield broker
 
 

@@ -1,0 +1,200 @@
+"""`ottla apply` and `ottla export-config` on one secured node."""
+
+import json
+import re
+from pathlib import Path
+
+from applying import FILES, MONEY, ORDER, plan, read, run, state, write
+
+from harness.web import Site
+
+MANUAL = Path(__file__).parents[3] / "docs" / "operate" / "apply.md"
+ALTER = {"principal": "User:reader", "operation": "alter", "resource_type": "cluster"}
+
+
+def test_second_run(site: Site, work: Path) -> None:
+    files = write(work / "files", FILES)
+    before = state(site)
+    planned = plan(site, files)
+    assert {change["kind"] for change in planned["changes"]} == {
+        "topic", "records", "group", "subject", "acl", "quota", "policy"}
+    assert (planned["warnings"], planned["applied"], state(site)) == ([], False, before)
+    assert f"Applied {len(planned['changes'])} changes." in run(site, "apply", files)
+    assert plan(site, files, code=0)["changes"] == []
+    assert run(site, "apply", files).endswith("No changes.\n")
+    assert site.ottla("consume", "orders", "--until", "end", "--decode") == '{"total":{"cents":250}}\n'
+    assert "o-1" in site.ottla("consume", "orders", "--until", "end", "--json", user="nobody"), "a member may read"
+
+    exported = state(site)
+    assert exported["orders.properties"] == (
+        "partitions=3\nreplication.factor=1\nmin.cleanable.dirty.ratio=0.5\nretention.ms=604800000\n")
+    assert json.loads(exported["quotas.json"]) == [
+        {"entity": {"user": "billing", "client-id": None}, "key": "producer_byte_rate", "value": 2e6}]
+    copy = write(work / "copy", exported)
+    assert plan(site, copy, "--prune", code=0)["unmanaged"] == []
+    with Site(work / "other", secured=True) as other:
+        other.await_registry()
+        run(other, "apply", copy)
+        assert state(other) == exported
+
+
+def test_changes(site: Site, work: Path) -> None:
+    """A policy is relaxed and a delay target grows in the run that depends on both."""
+    files = write(work / "files", FILES)
+    run(site, "apply", files, "--skip", "records")
+    assert site.ottla("consume", "orders", "--until", "end") == ""
+    currency = {"name": "currency", "type": "string", "default": "EUR"}
+    write(files, {"policies.json": FILES["policies.json"].replace("50", "60"),
+                  "orders.properties": "partitions=60\nretention.ms=8d\n",
+                  "later.properties": "partitions=60\nottla.delay.target=orders\n",
+                  "retry.properties": "partitions=60\nottla.delay.target=orders\n",
+                  "shop%2Fmoney.avsc": json.dumps({**MONEY, "fields": [*MONEY["fields"], currency]})})
+    printed = run(site, "apply", files)
+    assert "update topic orders (partitions: 3 -> 60; retention.ms: 604800000 -> 691200000)" in printed
+    assert "update subject orders-value (new version)" in printed and "warning" not in printed
+    assert '"currency":"EUR"' in site.ottla("consume", "orders", "--until", "end", "--decode")
+    kept = [change for change in plan(site, files, code=0)["unmanaged"] if change["name"] == "orders"]
+    assert [change["details"] for change in kept] == [["min.cleanable.dirty.ratio=0.5"]]
+
+
+def test_invalid_file(site: Site, work: Path) -> None:
+    """Each file is the only fault in a directory that would otherwise change every kind of resource."""
+    before = state(site)
+    for number, (name, text, code, line) in enumerate([
+        ("z.properties", "partitions=2\nretension.ms=1", 1, 2),
+        ("z.properties", "\n\nretention.ms=soon", 1, 3),
+        ("z.properties", "\nreplication.factor=2", 1, 2),
+        ("z.properties", "partitions=0", 2, 1),
+        ("z.properties", "\npartitions=51", 1, 2),
+        ("z.properties", "partitions=2\nottla.delay.target=orders", 1, 2),
+        ("orders.properties", "partitions=3\nottla.delay.target=later", 1, 2),
+        ("orders.jsonl", FILES["orders.jsonl"] + '{"value": {"total": "many"}}', 1, 2),
+        ("z.jsonl", '{"value": "v"}\n{"value": "v", "partition": 1}', 1, 2),
+        ("z.avsc", '{\n"type": "string",,}', 1, 2),
+        ("groups/z.properties", "\nshare.record.lock.duration.ms=1h", 1, 2),
+        ("acls.json", '[\n{"principal": "User:a", "operation": "read", "resource_type": "topic"}]', 2, 2),
+        ("quotas.json", '[\n\n{"entity": {"ip": "::1"}, "key": "connection_creation_rate", "value": 0.5}]', 1, 3),
+        ("policies.json", '[\n{"name": "p", "topics": ["("]}]', 2, 2),
+        ("subjects.json", '[\n{"subject": "typo", "compatibility": "NONE"}]', 2, 2),
+    ]):
+        printed = run(site, "apply", write(work / f"files-{number}", {**FILES, name: text}), code=code)
+        assert re.search(rf"/{name}: .*line {line}\b", printed), printed
+    assert "internal topic" in run(site, "apply", write(work / "own", {"_schemas.properties": ""}), code=1)
+    assert state(site) == before
+
+
+def test_conflicts(site: Site, work: Path) -> None:
+    run(site, "apply", write(work / "files", FILES))
+    before = state(site)
+    for name, text, said in [
+        ("dlq.orders.properties", "replication.factor=2", "line 1: topic dlq.orders has replication factor 1, not 2"),
+        ("orders.properties", "partitions=2", "line 1: topic orders has 3 partitions, which cannot be reduced"),
+        ("orders-value.avsc", json.dumps({**ORDER, "fields": [{"name": "id", "type": "int"}]}), "is incompatible"),
+    ]:
+        files = write(work / name, {**FILES, name: text, "new.properties": ""})
+        assert [said in conflict for conflict in plan(site, files)["conflicts"]] == [True]
+        assert "nothing was changed" in run(site, "apply", files, code=1)
+    assert state(site) == before
+
+
+def test_deleting_records(site: Site, work: Path) -> None:
+    files = write(work / "files", {"t.properties": "retention.ms=-1"})
+    run(site, "apply", files)
+    site.ottla("produce", "t", "--key", "k", given=b"v")
+    before = state(site)
+    for text, flags in [("retention.ms=30d", []), ("retention.bytes=1", []), ("cleanup.policy=compact", []),
+                        ("", ["--prune=settings"])]:
+        write(files, {"t.properties": text})
+        assert [change["deletes_records"] for change in plan(site, files, *flags)["changes"]] == [True], text
+        assert "--delete-records=t" in run(site, "apply", files, *flags, "--yes", "--delete-records", "u", code=1)
+    assert "--yes" in run(site, "apply", files, "--prune=settings", "--delete-records", "t", code=1)
+    assert state(site) == before
+    run(site, "apply", files, "--prune=settings", "--delete-records", "t", "--yes")
+    assert "retention.ms" not in state(site)["t.properties"]
+
+
+def test_prune(site: Site, work: Path) -> None:
+    original = state(site)
+    run(site, "apply", write(work / "all", FILES))
+    site.ottla("topics", "create", "_private", "app-changelog")
+    before = state(site)
+    (work / "empty").mkdir()
+    assert "has no seed files" in run(site, "apply", work / "empty", "--prune", "--yes", code=2)
+    wrong = write(work / "wrong", {"todo.txt": "buy milk"})
+    assert "the topic has up to 1 record" in run(site, "apply", wrong, "--prune", "--yes", code=1)
+    assert {change["kind"] for change in plan(site, wrong, "--prune")["changes"]} == {"topic", "records"}
+    assert state(site) == before
+
+    files = write(work / "few", {**original, "orders.properties": "", "groups/g.properties": "", "policies.json": "[]"})
+    assert run(site, "apply", files).endswith("No changes.\n") and state(site) == before
+    flags = ("--prune=topics,groups,acls,quotas,policies", "--exclude", ".*-changelog")
+    run(site, "apply", files, *flags, "--delete-records=later,dlq.orders", "--yes")
+    after = state(site, "--skip", "schemas", "--exclude", "app-.*")
+    assert after == {**original, "orders.properties": before["orders.properties"]}
+    assert {"_private", "_schemas", "app-changelog"} <= set(site.admin().list_topics(timeout=30).topics)
+    plan(site, files, *flags, code=0)
+
+
+def test_lockout(site: Site, work: Path) -> None:
+    others = json.loads(state(site)["acls.json"])
+    files = write(work / "files", {"acls.json": json.dumps([*others, ALTER])})
+    assert "Alter permission" in run(site, "apply", files, code=1, user="reader")
+    run(site, "apply", files)
+    for acls in (others, [*others, ALTER, {**ALTER, "principal": "User:*", "permission": "deny"}]):
+        write(files, {"acls.json": json.dumps(acls)})
+        assert "could lock you out" in run(site, "apply", files, "--prune", "--yes", code=1, user="reader")
+        assert plan(site, files, "--prune")["conflicts"] == [], "a super user cannot be locked out"
+    run(site, "apply", files, "--allow-lockout", user="reader")
+    assert '"DENY"' in state(site)["acls.json"]
+
+
+def test_missing_permissions(site: Site, work: Path) -> None:
+    files = write(work / "files", {"t.properties": "", "quotas.json": FILES["quotas.json"]})
+    assert "not validated" in plan(site, files, user="reader")["warnings"][0]
+    assert "Nothing was changed" in run(site, "apply", files, code=1, user="reader")
+    assert "cannot describe topic t" in run(site, "apply", files, "--dry-run", code=1, user="nobody")
+    run(site, "apply", files)
+    site.ottla("topics", "create", "secret")
+    site.ottla("acls", "add", "--principal", "User:reader", "--deny", "--operation", "all", "--topic", "secret")
+    for words in (["apply", str(files), "--dry-run", "--prune"], ["export-config", str(work / "partial")]):
+        assert "incomplete" in run(site, *words, code=1, user="reader")
+    assert not (work / "partial").exists()
+    assert "exists" in run(site, "export-config", files, code=1) and len(read(files)) == 2
+
+
+def test_attempt_after_a_failure(site: Site, work: Path) -> None:
+    """No validation tells that this user may not write, so the first run fails after it has created the topics."""
+    site.allow("nobody", "CREATE DESCRIBE DESCRIBE_CONFIGS", "TOPIC")
+    site.allow("nobody", "WRITE", "TOPIC", "a")
+    files = write(work / "files", {"a.txt": "1\n2\n", "b.txt": "3\n"})
+    assert "run the command again" in run(site, "apply", files, code=1, user="nobody")
+    assert [(change["kind"], change["name"]) for change in plan(site, files)["changes"]] == [("records", "b")]
+    run(site, "apply", files)
+    assert [site.ottla("consume", topic, "--until", "end") for topic in "ab"] == ["1\n2\n", "3\n"]
+    assert "has received only 2" in plan(site, write(files, {"a.txt": "1\n2\n3\n"}), code=0)["warnings"][0]
+
+
+def test_warnings(site: Site, work: Path) -> None:
+    files = write(work / "files", {
+        "later.properties": "ottla.delay.target=mial", "topics/t.properties": "", "old.properties": "retention.ms=1d",
+        "old.jsonl": '{"timestamp": 1500000000000, "value": "v"}',
+        "groups/g.properties": "errors.deadletterqueue.topic.name=dlq.typo"})
+    warnings = "\n".join(plan(site, files)["warnings"])
+    assert [it for it in ("mial", "dlq.typo", "topics: ignored", "old.jsonl: line 1") if it not in warnings] == []
+
+
+def test_another_registry(site: Site, work: Path) -> None:
+    with Site(work / "other") as other:
+        other.await_registry()
+        url = ("--registry-url", other.url("registry"))
+        run(site, "apply", write(work / "files", {"s.avsc": '"int"'}), *url)
+        assert "s.avsc" not in state(site) and state(site, *url)["s.avsc"] == '"int"\n'
+
+
+def test_manual(site: Site, work: Path) -> None:
+    """The JSON files in the manual's table."""
+    examples = dict(re.findall(r"(?m)^\| `(\w+\.json)` .*?`(\[\{.*?\}\])`", MANUAL.read_text()))
+    assert len(examples) == 4
+    files = write(work / "files", {**examples, "orders-value.avsc": json.dumps(ORDER), "money.avsc": json.dumps(MONEY)})
+    run(site, "apply", files)
+    plan(site, files, code=0)

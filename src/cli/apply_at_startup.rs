@@ -1,0 +1,82 @@
+//! `ottla start --apply`: applies a directory from inside the broker, which therefore needs no credentials.
+//!
+//! Invariants: nothing is deleted. No failure stops the broker, because a mistake in a shared directory would otherwise
+//! stop every node at its next restart.
+
+use std::convert::Infallible;
+use std::future::pending;
+use std::net::Ipv4Addr;
+use std::path::Path;
+use std::time::Duration;
+
+use super::client::ClientArgs;
+use super::read_text;
+use super::registry_access::RecordRegistryArgs;
+use ottla_base::phrases::printable;
+use ottla_broker::principal::Principal;
+use ottla_client::{KafkaClient, RetryPolicy};
+use ottla_server::Server;
+use ottla_tools::seed::{ApplyMode, ApplyOptions, ApplyTarget, Plan, Seed};
+
+const CLIENT_ID: &str = "ottla-apply";
+/// The other brokers, or the schema registry, may still be starting.
+const ATTEMPTS: RetryPolicy = RetryPolicy {
+    backoff_min: Duration::from_millis(500),
+    backoff_max: Duration::from_secs(15),
+    timeout: Duration::from_secs(600),
+    ..RetryPolicy::DEFAULT
+};
+
+/// Never returns, so that the broker keeps running beside it. A node that is only a controller applies nothing.
+pub(super) async fn apply_at_startup(server: &Server, directory: Option<&Path>) -> Infallible {
+    if let Some(directory) = directory
+        && let Some(client) =
+            server.client(Principal::of_service(CLIENT_ID), (Ipv4Addr::LOCALHOST, 0).into(), CLIENT_ID)
+    {
+        let shown = directory.display();
+        match apply(&client, directory).await {
+            Ok(changes) => tracing::info!(changes, "applied the files in {shown}"),
+            Err(why) => tracing::error!("cannot apply the files in {shown}: {}", printable(&why)),
+        }
+    }
+    pending().await
+}
+
+/// Returns the number of changes.
+async fn apply(client: &KafkaClient, directory: &Path) -> Result<usize, String> {
+    let seed = Seed::read(directory, read_text)?;
+    seed.warnings.iter().for_each(|warning| log_warning(warning));
+    let mut backoff = ATTEMPTS.begin(client.env());
+    let mut last_failure = String::new();
+    loop {
+        let failure = match Box::pin(attempt(client, &seed)).await {
+            Ok(changes) => return Ok(changes),
+            Err(failure) => failure,
+        };
+        if failure != last_failure {
+            log_warning(&format!("cannot apply the files yet, and will retry: {failure}"));
+        }
+        if !backoff.wait().await {
+            return Err(failure);
+        }
+        last_failure = failure;
+    }
+}
+
+async fn attempt(client: &KafkaClient, seed: &Seed) -> Result<usize, String> {
+    // OTTLA_PROFILE may name another registry, or hold the credentials for the built-in one.
+    let schemas = RecordRegistryArgs { registry_url: None }.schemas(&ClientArgs::default(), client).await?;
+    let options = ApplyOptions { mode: ApplyMode::Startup, ..ApplyOptions::default() };
+    let target = ApplyTarget { client: client.clone(), schemas, options, progress: &|_| {}, warn: log_warning };
+    let plan = Plan::new(seed, &target).await?;
+    plan.execute().await?;
+    plan.summary.warnings.iter().for_each(|warning| log_warning(warning));
+    for change in &plan.summary.changes {
+        tracing::info!("apply: {}", printable(&change.to_string()));
+    }
+    Ok(plan.summary.changes.len())
+}
+
+fn log_warning(warning: &str) {
+    tracing::warn!("apply: {}", printable(warning));
+}

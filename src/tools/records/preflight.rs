@@ -1,0 +1,55 @@
+//! Parses and serializes the lines of an input without producing them, so that an invalid line is found first.
+
+use std::io::Read;
+
+use super::encoding::RecordEncoder;
+use super::input_lines::InputLines;
+use super::line_format::LineFormat;
+use ottla_base::ids::{PartitionIndex, WallMillis};
+
+const PIECE_BYTES: usize = 64 << 10;
+
+/// What the records of an input require of their topic. Each value comes with the number of its line.
+#[derive(Default)]
+pub(crate) struct InputSurvey {
+    pub records: u64,
+    /// Of the records that have a timestamp.
+    pub oldest: Option<(WallMillis, u64)>,
+    pub highest_partition: Option<(PartitionIndex, u64)>,
+    pub first_without_key: Option<u64>,
+}
+
+/// The error names the line.
+pub(crate) async fn survey_lines(
+    format: &LineFormat,
+    mut encoder: Option<RecordEncoder>,
+    mut input: impl Read,
+) -> Result<InputSurvey, String> {
+    let mut survey = InputSurvey::default();
+    let mut lines = InputLines::new(format.rules);
+    let mut piece = vec![0; PIECE_BYTES];
+    loop {
+        let length = input.read(&mut piece).map_err(|why| why.to_string())?;
+        lines.feed(&piece[..length]);
+        while let Some(line) = lines.next_line() {
+            let number = lines.number();
+            let at_line = |why: String| format!("line {number}: {why}");
+            let (mut record, notes) = line.and_then(|line| format.parse(line)).map_err(at_line)?;
+            match &mut encoder {
+                Some(encoder) => encoder.encode(&mut record, notes).await.map_err(at_line)?,
+                None if notes.iter().any(|note| note.schema.is_some()) => {
+                    return Err(at_line("the record was decoded with a schema, but the topic has no subject".into()));
+                }
+                None => {}
+            }
+            survey.records += 1;
+            survey.oldest = survey.oldest.into_iter().chain(record.timestamp_ms.map(|ms| (ms, number))).min();
+            survey.highest_partition = survey.highest_partition.max(record.partition.map(|index| (index, number)));
+            survey.first_without_key = survey.first_without_key.or(record.key.is_none().then_some(number));
+        }
+        if length == 0 {
+            return Ok(survey);
+        }
+        tokio::task::yield_now().await;
+    }
+}

@@ -1,0 +1,189 @@
+//! Compares the schemas of a seed with those of a registry, and registers them.
+//!
+//! Invariant: only `ottla dev` ever deletes a subject, and only if the subject's topic does not exist yet.
+
+use std::collections::BTreeSet;
+
+use super::change::{Action, PlanSummary};
+use super::files::{Seed, SeedSchema};
+use super::target::{ApplyError, ApplyTarget};
+use crate::remote_registry::{RemoteFailure, RemoteRegistry};
+use ottla_base::phrases::grouped;
+use ottla_schemas::{ParsedSchema, Referenced, SchemaType, Strictness, WorkBudget};
+
+/// The subjects to change.
+#[derive(Default)]
+pub(super) struct SchemaSteps {
+    set_level: BTreeSet<String>,
+    /// Their earlier versions are deleted first.
+    replace: BTreeSet<String>,
+    pub register: BTreeSet<String>,
+}
+
+/// How a schema file relates to the versions of its subject.
+enum Registration {
+    Latest,
+    Older,
+    NewSubject,
+    NewVersion,
+    /// With the registry's reasons.
+    Incompatible(String),
+}
+
+impl SchemaSteps {
+    pub(super) async fn plan(
+        seed: &Seed,
+        target: &ApplyTarget<'_>,
+        summary: &mut PlanSummary,
+    ) -> Result<SchemaSteps, ApplyError> {
+        let mut steps = SchemaSteps::default();
+        for (index, schema) in seed.schemas.iter().enumerate() {
+            let total = grouped(seed.schemas.len() as u64);
+            (target.progress)(&format!("reading schemas: {} of {total}", grouped(index as u64)));
+            let added = steps.add(seed, schema, target, summary).await;
+            added.map_err(|why| cannot_register(schema, &why.0))?;
+        }
+        Ok(steps)
+    }
+
+    pub(super) async fn execute(&self, seed: &Seed, target: &ApplyTarget<'_>) -> Result<(), ApplyError> {
+        for schema @ SeedSchema { subject, draft, .. } in &seed.schemas {
+            let registry = target.schemas.registry().map_err(String::from)?;
+            let failed = |failure: RemoteFailure| cannot_register(schema, &failure.message);
+            if self.replace.contains(subject) {
+                registry.delete(subject, None, false).await.map_err(failed)?;
+            }
+            if self.set_level.contains(subject) || self.replace.contains(subject) && level(seed, subject).is_some() {
+                registry.set_compatibility(Some(subject), level(seed, subject)).await.map_err(failed)?;
+            }
+            if self.register.contains(subject) {
+                (target.progress)("registering schemas");
+                registry.register(subject, draft).await.map_err(failed)?;
+            }
+        }
+        Ok(())
+    }
+
+    async fn add(
+        &mut self,
+        seed: &Seed,
+        schema: &SeedSchema,
+        target: &ApplyTarget<'_>,
+        summary: &mut PlanSummary,
+    ) -> Result<(), ApplyError> {
+        let SeedSchema { subject, file, .. } = schema;
+        let registry = target.schemas.registry().map_err(String::from)?;
+        let mut details = Vec::new();
+        if let Some(level) = level(seed, subject) {
+            let old = registry.compatibility(Some(subject)).await?;
+            if old["compatibilityLevel"] != level {
+                details.push(format!("compatibility: {} -> {level}", old["compatibilityLevel"].as_str().unwrap_or("")));
+                self.set_level.insert(subject.clone());
+            }
+        }
+        let registration = self.registration(seed, schema, registry).await?;
+        let topic = subject.strip_suffix("-value").or(subject.strip_suffix("-key"));
+        let topic = topic.filter(|topic| target.options.is_dev() && seed.topics.contains_key(*topic));
+        let is_replaceable = match (topic, &registration) {
+            (Some(topic), Registration::Older | Registration::Incompatible(_)) => {
+                target.client.topic(topic).await?.is_none()
+            }
+            _ => false,
+        };
+        let action = if matches!(registration, Registration::NewSubject) { Action::Create } else { Action::Update };
+        match registration {
+            _ if is_replaceable => {
+                details.push("replaces the earlier versions".to_owned());
+                self.replace.insert(subject.clone());
+                self.register.insert(subject.clone());
+            }
+            Registration::Latest => {}
+            Registration::Older => summary.warnings.push(format!(
+                "{}: this schema is an older version of subject {subject}, so the latest version is unchanged. To \
+                 remove newer versions, use `ottla schemas delete`",
+                file.display()
+            )),
+            Registration::Incompatible(reasons) => {
+                let remedy =
+                    topic.map(|it| format!(". To replace the schema, start without --seed and delete topic {it}"));
+                let why =
+                    format!("it is incompatible with an earlier version: {reasons}{}", remedy.unwrap_or_default());
+                summary.conflicts.push(cannot_register(schema, &why));
+            }
+            Registration::NewSubject | Registration::NewVersion => {
+                details.extend((action == Action::Update).then(|| "new version".to_owned()));
+                self.register.insert(subject.clone());
+            }
+        }
+        if action == Action::Create || !details.is_empty() {
+            summary.add(action, "subject", subject, details);
+        }
+        Ok(())
+    }
+
+    async fn registration(
+        &self,
+        seed: &Seed,
+        schema: &SeedSchema,
+        registry: &RemoteRegistry,
+    ) -> Result<Registration, ApplyError> {
+        let SeedSchema { subject, draft, .. } = schema;
+        let latest = match registry.version(subject, None, false).await {
+            Err(failure) if failure.is_not_found() => None,
+            latest => Some(latest?),
+        };
+        let has_new_reference = draft.references.iter().any(|reference| self.register.contains(&reference.subject));
+        if let Some(latest) = latest.as_ref().filter(|_| !has_new_reference) {
+            match registry.look_up(subject, draft).await {
+                Ok(found) if found["id"] == latest["id"] => return Ok(Registration::Latest),
+                Ok(_) => return Ok(Registration::Older),
+                Err(failure) if failure.is_not_found() || failure.is_about_the_schema() => {}
+                Err(failure) => return Err(failure.into()),
+            }
+        }
+        parse(seed, schema, Strictness::New)?;
+        if latest.is_none() {
+            return Ok(Registration::NewSubject);
+        }
+        // The registry can check only with the references and the level that it has now.
+        if has_new_reference || self.set_level.contains(subject) {
+            return Ok(Registration::NewVersion);
+        }
+        let verdict = registry.check(subject, draft, None).await?;
+        if verdict["is_compatible"] == true {
+            return Ok(Registration::NewVersion);
+        }
+        let reasons = verdict["messages"].as_array().into_iter().flatten().filter_map(|message| message.as_str());
+        Ok(Registration::Incompatible(reasons.take(1).collect()))
+    }
+}
+
+/// Parses a schema together with the schema files that it refers to.
+pub(super) fn parse(seed: &Seed, schema: &SeedSchema, strictness: Strictness) -> Result<ParsedSchema, String> {
+    // A schema follows those that it refers to, so one pass backwards finds them all.
+    let mut references = BTreeSet::from_iter(schema.draft.references.iter().map(|it| (&it.subject, &it.name)));
+    let mut referenced: Vec<Referenced<'_>> = Vec::new();
+    for SeedSchema { subject, draft, .. } in seed.schemas.iter().rev() {
+        let names = Vec::from_iter(references.iter().filter(|(it, _)| *it == subject).map(|(_, name)| *name));
+        for name in names {
+            references.extend(draft.references.iter().map(|it| (&it.subject, &it.name)));
+            referenced.retain(|other| other.name != name.as_str());
+            referenced.push(Referenced { name, text: &draft.text });
+        }
+    }
+    referenced.reverse();
+    let budget = &mut WorkBudget::new(WorkBudget::STEPS_DEFAULT);
+    ParsedSchema::parse(schema_type(schema), &schema.draft.text, &referenced, strictness, budget).map_err(|why| why.0)
+}
+
+pub(super) fn schema_type(schema: &SeedSchema) -> SchemaType {
+    SchemaType::named(schema.draft.schema_type).unwrap_or_default()
+}
+
+fn level<'a>(seed: &'a Seed, subject: &str) -> Option<&'a str> {
+    seed.subjects.get(subject)?.compatibility.as_deref()
+}
+
+fn cannot_register(SeedSchema { file, subject, .. }: &SeedSchema, why: &str) -> String {
+    format!("{}: cannot register subject {subject}: {why}", file.display())
+}
