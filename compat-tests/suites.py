@@ -8,7 +8,7 @@ from pathlib import Path
 
 from harness import nginx, toolchain
 from runner.folders import folder_of
-from runner.preparation import every_file, pytest_folder, pytest_in_namespaces, with_releases
+from runner.preparation import every_file, pytest_command, pytest_folder, pytest_in_namespaces, with_releases
 from runner.suite import Program
 
 HERE = Path(__file__).resolve().parent
@@ -222,6 +222,16 @@ def console(options: Namespace) -> list[Program]:
     axe = toolchain.node_modules(folder_of("console")) / "axe-core" / "axe.min.js"
     programs = with_releases(pytest_folder("console"), cases="cost_of_facts", full=True)(options)
     return [replace(program, env={**program.env, "OTTLA_AXE": str(axe)}) for program in programs]
+
+
+def connect_admin(options: Namespace) -> list[Program]:
+    toolchain.need("chromium", "openssl")
+    stage = folder_of("console")
+    python = toolchain.python_with("console", stage / "requirements.txt")
+    env = {"OTTLA_CONNECT_JARS": toolchain.java_jars(HERE / "connect", CONNECT), "PYTHONPATH": f"{HERE}:{stage}",
+           "OTTLA_AXE": str(toolchain.node_modules(stage) / "axe-core" / "axe.min.js")}
+    command = pytest_command(HERE / "connect", options.cases, python, full=options.full)
+    return [Program("connect-admin", command, limit_s=3600, env=env)]
 
 
 def behind_nginx(options: Namespace) -> list[Program]:

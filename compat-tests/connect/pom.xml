@@ -28,6 +28,11 @@
       <artifactId>connect-mirror</artifactId>
       <version>${kafka.version}</version>
     </dependency>
+    <dependency>
+      <groupId>org.apache.kafka</groupId>
+      <artifactId>connect-basic-auth-extension</artifactId>
+      <version>${kafka.version}</version>
+    </dependency>
     <!-- Logging, which the published artifacts leave to whoever runs them. -->
     <dependency>
       <groupId>org.apache.logging.log4j</groupId>

@@ -24,10 +24,10 @@ class JavaProcess:
         self.process = None
         atexit.register(self.kill)
 
-    def start(self):
+    def start(self, *java_options):
         """Starts the process; what it then does has to be awaited elsewhere."""
         logging = HERE.parent / "kafka" / "logging.yaml"
-        command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1",
+        command = ["java", "-Xmx256m", "-XX:+UseSerialGC", "-XX:TieredStopAtLevel=1", *java_options,
                    f"-Dlog4j2.configurationFile={logging}", "-cp", os.environ["OTTLA_CONNECT_JARS"], self.main_class,
                    str(self.file)]
         with open(self.log, "ab") as out:

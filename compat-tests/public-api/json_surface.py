@@ -17,6 +17,7 @@ from typing import Any
 sys.path.insert(0, str(Path(__file__).resolve().parents[1]))
 
 from binary_surface import environment
+from harness.connect_mock import MockWorker
 from harness.speaker import Speaker
 
 SCENARIO = Path(__file__).with_name("json-scenario.txt")
@@ -42,7 +43,10 @@ def printed(binary: str, promised: set[str]) -> set[str]:
         work = Path(folder)
         (work / "root.key").write_text(secrets.token_hex(32))
         (work / "ottla").symlink_to(binary)
+        worker = brokers.enter_context(MockWorker())
+        worker.add("sink", {"topics": "orders"}, "org.example.SinkException")
         (work / "server.properties").write_text(
+            f"ottla.connect.urls={worker.url}\n"
             f"ottla.encryption.root.key=file:{work}/root.key\nottla.tier.url=file://{work}/tier\n"
             "ottla.tier.restore.point.interval.ms=200\nottla.tier.delete.delay.ms=0\n"
             "mirror.metadata.refresh.interval.ms=200\nallow.everyone.if.no.acl.found=true\n"

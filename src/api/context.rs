@@ -48,6 +48,7 @@ use ottla_broker::telemetry::{Client, Presence, Telemetry};
 use ottla_broker::transactions::TransactionManager;
 use ottla_broker::{BrokerHandles, Forwarding, deadlines};
 use ottla_config::Config;
+use ottla_connect::ConnectClusters;
 use ottla_coordinator::{GroupCoordinator, ShareCoordinator, TransactionCoordinator};
 use ottla_metadata::{ClusterImage, HeartbeatConnection, Metadata, ResourceKind};
 use ottla_partitions::{Partition, Partitions};
@@ -96,6 +97,7 @@ pub struct Services {
     pub leader_offsets: Arc<LeaderOffsets>,
     pub group_lags: GroupLags,
     pub forwarding: Forwarding,
+    pub(crate) connect: ConnectClusters,
     admin_changes: AdminChanges,
     pub telemetry: Arc<Telemetry>,
     pub loggers: Loggers,
@@ -153,6 +155,7 @@ impl Services {
             topics,
             leader_offsets,
             forwarding: Forwarding::default(),
+            connect: ConnectClusters::new(&handles.env, &settings),
             admin_changes: AdminChanges::new(&handles.env),
             telemetry: Arc::default(),
             loggers: Loggers::default(),

@@ -25,6 +25,7 @@ mod clients;
 mod cluster_mirrors;
 mod commands;
 mod configs;
+mod connect;
 mod console_consumer;
 mod console_producer;
 mod console_properties;

@@ -7,7 +7,7 @@
 use std::collections::BTreeSet;
 
 use super::layers::{Config, SettingSource};
-use super::table::{BROKER_ROWS, SettingRow, TOPIC_ROWS, broker_row};
+use super::table::{BROKER_ROWS, SettingRow, TOPIC_ROWS, broker_row, listener_key};
 
 /// One setting, as DescribeConfigs answers.
 #[derive(Clone, PartialEq, Eq, Debug)]
@@ -158,7 +158,7 @@ fn chain(name: &str) -> Vec<&str> {
         return keys.iter().map(|&(key, _)| key).collect();
     }
     match broker_row(name) {
-        Some(row) if row.name != name => vec![name, row.name],
+        Some(row) if listener_key(name).is_some() => vec![name, row.name],
         _ => vec![name],
     }
 }

@@ -20,7 +20,7 @@ use super::rules::{self, Voter};
 use super::table::{BrokerSettings, Honoured, LaterSettings, SettingRow, broker_row, listener_key};
 use super::typed::ClientCertificates;
 use super::value::trim;
-use super::{env_vars, properties, startup, unknown};
+use super::{connect, env_vars, properties, startup, unknown};
 
 /// The source of a value, in ascending order of precedence.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
@@ -188,6 +188,7 @@ impl Config {
             problems.insert(0, startup::NO_GENERATED_ID.to_owned());
         }
         problems.extend(startup::misplaced_requests(|key| config.is_set(key)));
+        problems.extend(connect::problems(&config));
         let listeners = listeners::resolve(&config.broker, &|key: &str| config.is_set(key));
         match listeners {
             Ok(listeners) => {

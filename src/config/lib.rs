@@ -15,6 +15,7 @@
 //!   require a JVM.
 //! * `client` reads the client configuration file of a command. `java_pattern` parses Java regular expressions.
 //! * `topics`, `tiering`, `groups`, `subscriptions` and `dynamic` handle settings that can change at runtime.
+//! * [`connect`] groups the settings of Kafka Connect by cluster.
 //! * [`topic_policies`] parses the topic policies, and finds the changes to topics that violate them.
 //! * `describe` implements DescribeConfigs, and `manual` generates the configuration reference.
 //!
@@ -27,6 +28,7 @@
 
 mod bitnami;
 mod client;
+pub mod connect;
 mod describe;
 mod dynamic;
 mod encoding;

@@ -210,6 +210,41 @@ pub fn web_url(name: &str, value: &SettingValue) -> Result<(), String> {
     }
 }
 
+/// The error does not repeat the value, because a rejected URL may contain a password.
+pub fn worker_urls(name: &str, value: &SettingValue) -> Result<(), String> {
+    let SettingValue::List(urls) = value else { return Ok(()) };
+    if urls.iter().any(|url| url.contains('@')) {
+        let credentials = format!("{}basic.auth.user.info", name.trim_end_matches("urls"));
+        return Err(format!("{name} must not contain credentials: set {credentials} instead"));
+    }
+    match urls.iter().position(|url| !is_worker_url(url)) {
+        Some(index) => Err(format!(
+            "{name}: entry {} is invalid: expected a URL without a query string, such as http://connect-1:8083",
+            index + 1
+        )),
+        None => Ok(()),
+    }
+}
+
+fn is_worker_url(url: &str) -> bool {
+    let Some(rest) = url.strip_prefix("http://").or_else(|| url.strip_prefix("https://")) else { return false };
+    let (authority, path) = rest.split_once('/').unwrap_or((rest, ""));
+    let has_port = authority.contains(':') && !authority.ends_with(']');
+    let address = if has_port { authority.to_owned() } else { format!("{authority}:80") };
+    let is_path = path.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"/-._~%:".contains(&byte));
+    is_path && host_port(&address).is_some_and(|(host, _)| !host.is_empty())
+}
+
+/// The error does not repeat the value, which is a secret.
+pub fn user_info(name: &str, value: &SettingValue) -> Result<(), String> {
+    match value {
+        SettingValue::Text(text) if !text.is_empty() && !text.contains(':') => {
+            Err(format!("{name} is invalid: expected USER:PASSWORD"))
+        }
+        _ => Ok(()),
+    }
+}
+
 pub fn topic_name(name: &str, value: &SettingValue) -> Result<(), String> {
     let SettingValue::Text(text) = value else { return Ok(()) };
     ottla_base::ids::check_topic_name(text).map_err(|why| invalid(name, value, &why))

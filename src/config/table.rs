@@ -101,14 +101,27 @@ impl fmt::Debug for SettingRow {
 }
 
 /// The row of a broker's key. `listener.name.<listener>.<key>` and `listener.name.<listener>.<mechanism>.<key>` have
-/// the row of `<key>` (KIP-103).
+/// the row of `<key>` (KIP-103). `ottla.connect.cluster.<name>.<key>` has the row of `ottla.connect.<key>`.
 pub fn broker_row(name: &str) -> Option<&'static SettingRow> {
     let find = |name: &str| BROKER_ROWS.iter().find(|row| row.name == name);
     if let Some(row) = find(name) {
         return Some(row);
     }
+    if let Some((_cluster, key)) = connect_cluster_key(name) {
+        return find(&format!("{CONNECT_PREFIX}{key}"));
+    }
     let base = listener_key(name)?;
     find(base).or_else(|| base.split_once('.').and_then(|(_mechanism, key)| find(key)))
+}
+
+/// The prefix of the settings of the default Connect cluster.
+pub(super) const CONNECT_PREFIX: &str = "ottla.connect.";
+/// The prefix of the settings of any other Connect cluster, before its name.
+pub(super) const CONNECT_CLUSTER_PREFIX: &str = "ottla.connect.cluster.";
+
+/// The name and the key in `ottla.connect.cluster.<name>.<key>`.
+pub(super) fn connect_cluster_key(name: &str) -> Option<(&str, &str)> {
+    name.strip_prefix(CONNECT_CLUSTER_PREFIX)?.split_once('.')
 }
 
 /// What follows `listener.name.<listener>.`, if the key has that prefix.
@@ -408,6 +421,41 @@ settings! {
         "ottla.rest.consumer.isolation.level" ottla_rest_consumer_isolation_level: String = "read_uncommitted",
             OneOfAnyCase(&["read_uncommitted", "read_committed"]), ReadOnly, Yes,
             "The isolation level for consumer instances that do not set `isolation.level`.";
+    }
+    section "Kafka Connect" {
+        "ottla.connect.urls" ottla_connect_urls: Vec<String> = "",
+            Custom { check: rules::worker_urls, allowed: "http:// or https:// URLs" }, ReadOnly, Yes,
+            "The REST URLs of the workers of a Kafka Connect cluster, which the console and `ottla connect` show as \
+             `default`. For other Connect clusters, replace `ottla.connect.` with `ottla.connect.cluster.<name>.` in \
+             the settings of this section. Clusters share no settings.";
+        "ottla.connect.basic.auth.user.info" ottla_connect_basic_auth_user_info: Option<Password> = null,
+            Custom { check: rules::user_info, allowed: "USER:PASSWORD" }, ReadOnly, Yes,
+            "The credentials for HTTP Basic authentication to the Connect workers.";
+        "ottla.connect.ssl.truststore.location" ottla_connect_ssl_truststore_location: Option<String> = null, Any,
+            ReadOnly, Yes,
+            "The PEM, PKCS #12 or JKS file with the CA certificates to trust for the Connect workers. If not set, the \
+             system's CA certificates are used.";
+        "ottla.connect.ssl.truststore.password" ottla_connect_ssl_truststore_password: Option<Password> = null, Any,
+            ReadOnly, Yes,
+            "The password of the trust store for the Connect workers.";
+        "ottla.connect.ssl.keystore.location" ottla_connect_ssl_keystore_location: Option<String> = null, Any,
+            ReadOnly, Yes,
+            "The PEM, PKCS #12 or JKS file with the key and certificate for Connect workers that require a client \
+             certificate.";
+        "ottla.connect.ssl.keystore.password" ottla_connect_ssl_keystore_password: Option<Password> = null, Any,
+            ReadOnly, Yes,
+            "The password of the key store for the Connect workers.";
+        "ottla.connect.ssl.key.password" ottla_connect_ssl_key_password: Option<Password> = null, Any, ReadOnly, Yes,
+            "The password of the private key in the key store for the Connect workers.";
+        "ottla.connect.timeout.ms" ottla_connect_timeout_ms: i32 = "5000", Between(100, 25000), ReadOnly, Yes,
+            "How long the broker waits for the Connect workers to report their connectors.";
+        "ottla.connect.visible.keys" ottla_connect_visible_keys: Vec<String> = "", Any, ReadOnly, Yes,
+            "Additional keys of connector configurations whose values are not secret, and may be shown. Keys and \
+             values that look like credentials stay hidden.";
+        "ottla.connect.provider.messages.enable" ottla_connect_provider_messages_enable: bool = "false", Any,
+            ReadOnly, Yes,
+            "Whether traces include exception messages if the connector gets values from a config provider. The \
+             broker does not know those values, so it cannot always remove them from a message.";
     }
 }
 

@@ -7,7 +7,7 @@
 //!
 //! Other modules:
 //! * `login`, `tokens` and `kerberos`: SASL authentication, OAUTHBEARER tokens and Kerberos tickets.
-//! * `web` and `kubernetes`: HTTP requests to identity providers, schema registries and the Kubernetes API.
+//! * `web` and `kubernetes`: HTTP requests to identity providers, schema registries, Kafka Connect and Kubernetes.
 //!
 //! Invariants:
 //! * Every call returns by its deadline.

@@ -1,15 +1,15 @@
-//! Requests to web servers: identity providers, the API of Kubernetes, and schema registries.
+//! Requests to web servers: identity providers, the API of Kubernetes, schema registries and Kafka Connect.
 //!
 //! Invariants: a redirect never leads from `https:` to `http:`, and a request with credentials never to another server.
 //! Errors show no header and no body of a request.
 
-use std::fmt::Display;
+use std::fmt::{self, Display};
 use std::io;
 use std::sync::Arc;
 
 use base64::Engine;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use http_body_util::{BodyExt, Full, Limited};
+use http_body_util::{BodyExt, Full, LengthLimitError, Limited};
 use hyper::body::{Bytes, Incoming};
 use hyper::client::conn::http1;
 use hyper::http::request::Builder;
@@ -48,9 +48,16 @@ pub struct WebRequest<'a> {
 }
 
 /// Why an attempt failed.
-struct WebFailure {
+#[derive(Debug)]
+pub struct WebFailure {
     why: String,
     may_pass: bool,
+}
+
+impl Display for WebFailure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(&self.why)
+    }
 }
 
 fn passing(why: impl Display) -> WebFailure {
@@ -90,6 +97,20 @@ pub async fn send_json_as(
     let exchange = Exchange { env, access, request, method, form_type: "application/json", bytes_max: JSON_BYTES_MAX };
     let answer = Box::pin(exchange.follow()).await.map_err(|failure| failure.why)?;
     Ok((answer.status().as_u16(), answer.into_body()))
+}
+
+/// As [`send_json_as`], but only to the server of the URL: it uses no proxy, and returns a redirect as a response. A
+/// body of more than `bytes_max` is a failure.
+pub async fn send_direct(
+    env: &Env,
+    access: &WebAccess,
+    method: Method,
+    request: &WebRequest<'_>,
+    bytes_max: usize,
+) -> Result<(u16, Bytes), WebFailure> {
+    let exchange = Exchange { env, access, request, method: Some(method), form_type: "application/json", bytes_max };
+    let response = Box::pin(exchange.in_time(&WebTarget::of(request.url)?, None)).await?;
+    Ok((response.status().as_u16(), response.into_body()))
 }
 
 /// A connection to the server of `url`, for requests of the caller's own. Only `https:` goes through the proxy.
@@ -179,7 +200,11 @@ impl Exchange<'_> {
             request = request.method(method);
         }
         let (head, body) = self.ask(stream, request, self.request.form.unwrap_or_default()).await?.into_parts();
-        let body = Limited::new(body, self.bytes_max).collect().await.map_err(passing)?;
+        let body =
+            Limited::new(body, self.bytes_max).collect().await.map_err(|why| match why.is::<LengthLimitError>() {
+                true => passing(format!("the response exceeds the limit of {} bytes", self.bytes_max)),
+                false => passing(why),
+            })?;
         Ok(Response::from_parts(head, body.to_bytes()))
     }
 

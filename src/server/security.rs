@@ -31,6 +31,7 @@ pub async fn check_security(env: &Env, config: &Config) -> Result<Vec<String>, S
 /// Reads stores and login files, and asks identity providers for their keys and for this node's first token.
 pub(super) fn open<'a>(env: &'a Env, config: &'a Config) -> BoxFuture<'a, Result<SecuritySettings, String>> {
     Box::pin(async move {
+        ottla_connect::check_stores(env, config).await.map_err(|error| error.to_string())?;
         let (is_alone, config) = (config.is_alone(), config.clone());
         let security = env.blocking(move || SecuritySettings::of(&config, &|path: &str| std::fs::read(path))).await?;
         for keys in security.token_keys() {

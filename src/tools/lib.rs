@@ -5,6 +5,7 @@
 //! * [`balancing`]: draining and removing brokers, and balancing replicas.
 //! * [`change_warnings`]: previewing changes that delete records or name an unusable topic.
 //! * [`demo`]: the shop of `ottla dev --demo`.
+//! * [`connect`]: the connectors of Kafka Connect, with the lag of their consumer groups.
 //! * [`doctor`]: probing a broker's APIs and behaviour.
 //! * [`groups`]: describing groups, resetting their offsets and deleting them.
 //! * [`kafka_tools`]: the subset of Kafka's tools that health checks and startup scripts use.
@@ -27,6 +28,7 @@
 pub mod access;
 pub mod balancing;
 pub mod change_warnings;
+pub mod connect;
 pub mod delay_routes;
 pub mod demo;
 pub mod doctor;

@@ -201,6 +201,9 @@ ELSEWHERE = {
     "storage format --add-scram": "operations/monitoring/refusals.py",
     "backup --copy": "services/commands/flag_cases.py",
     "transactions abort --producer-id --yes": "services/commands/status_cases.py",
+    **{f"connect {verb} --cluster": "connect/test_mock_workers.py"
+       for verb in ("list", "describe", "pause", "resume", "restart")},
+    "connect restart --failed --task": "connect/test_real_worker.py",
     "drain --wait --cancel": "services/commands/balancing_cases.py",
     "balance --cancel": "services/commands/balancing_cases.py",
     "skip-damaged --force": "storage/sick-disks/test_damage.py",

@@ -6,6 +6,7 @@ from html import unescape
 from pathlib import Path
 from urllib.parse import quote, urlencode, urljoin
 
+from harness.connect_mock import MockWorker
 from harness.waiting import until
 from harness.web import Answer, Site
 from topic_data import create, producer, write
@@ -72,7 +73,8 @@ def _faults(answer: Answer, user: str | None, status: int) -> list[str]:
 
 def test_rights(work: Path) -> None:
     """Each route without a login, and as three users. None shows a secret, or a name to a user without rights."""
-    with Site(work, 3, secured=True) as site:
+    with MockWorker() as worker, Site(work, 3, {"ottla.connect.urls": worker.url}, secured=True) as site:
+        worker.add("kept-sink", {"topics": "kept-topic", "db.password": "db-secret"}, "a.SinkException: db-secret")
         create(1, "kept-topic", "kept-dlq", on=site)
         client = producer({"client.id": "kept-client"}, site)
         write("kept-topic", [{"value": "kept-value"}] * 2, client)

@@ -9,6 +9,7 @@
 
 mod balancing;
 mod clients;
+mod connect;
 mod damage;
 mod delays;
 mod groups;
@@ -30,6 +31,7 @@ use crate::throttling::timed;
 use ottla_admin::Inquiry;
 use ottla_admin::balancing::BalancingInquiry;
 use ottla_admin::clients::ClientsInquiry;
+use ottla_admin::connect::{ChangeConnector, DescribeConnector, ListConnectClusters, ListConnectors};
 use ottla_admin::damage::SkipDamaged;
 use ottla_admin::delays::{DelaySourcesInquiry, DelaysInquiry, ShareProblemsRequest, ShareRetriesInquiry};
 use ottla_admin::framing::{ANSWER_BYTES_MAX, AnswerHead, INQUIRY_API, QUESTION_BYTES_MAX, split_question};
@@ -85,6 +87,10 @@ async fn route(ctx: &Context, name: &str, json: &[u8]) -> Result<Vec<u8>, ApiErr
         KeysInquiry::NAME => run(ctx, json, jobs::keys).await,
         UpgradeInquiry::NAME => run(ctx, json, upgrade::report).await,
         SkipDamaged::NAME => run(ctx, json, damage::skip).await,
+        ListConnectClusters::NAME => run(ctx, json, connect::clusters).await,
+        ListConnectors::NAME => Box::pin(run(ctx, json, connect::list)).await,
+        DescribeConnector::NAME => Box::pin(run(ctx, json, connect::describe)).await,
+        ChangeConnector::NAME => Box::pin(run(ctx, json, connect::change)).await,
         _ => Err(ApiError::new(
             ErrorCode::UnsupportedVersion,
             "this broker's version of Ottla does not support this request",

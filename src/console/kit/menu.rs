@@ -28,6 +28,8 @@ impl MenuEntry {
     pub(crate) const DEAD_LETTERS: MenuEntry =
         entry("Dead-letter topics", "dead-letters", "M3 5h14v10H3zm0 .5 7 5.5 7-5.5");
     pub(crate) const MIRRORS: MenuEntry = entry("Mirrors", "mirrors", "M7 7h10v10H7zm-1.5 6H3V3h10v2.5");
+    pub(crate) const CONNECT: MenuEntry =
+        entry("Kafka Connect", "connect", "M2.5 3.5h5v5h-5zm10 8h5v5h-5zM7.5 6H15v5.5M12.5 14H5V8.5");
     pub(crate) const CLIENTS: MenuEntry =
         entry("Clients", "clients", "M7.5 2.5v4m5-4v4M5 6.5h10V9a5 5 0 0 1-10 0zm5 7.5v3.5");
     pub(crate) const REFUSALS: MenuEntry =
@@ -42,7 +44,7 @@ impl MenuEntry {
     /// The entries below their headings.
     pub(super) const ALL: [(&str, &[MenuEntry]); 4] = [
         ("", &[Self::OVERVIEW, Self::BALANCING]),
-        ("Data", &[Self::TOPICS, Self::GROUPS, Self::SCHEMAS, Self::DEAD_LETTERS, Self::MIRRORS]),
+        ("Data", &[Self::TOPICS, Self::GROUPS, Self::SCHEMAS, Self::DEAD_LETTERS, Self::MIRRORS, Self::CONNECT]),
         ("Activity", &[Self::CLIENTS, Self::REFUSALS, Self::TRANSACTIONS]),
         ("Security", &[Self::USERS, Self::ROLES, Self::ACLS, Self::QUOTAS]),
     ];

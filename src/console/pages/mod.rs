@@ -21,6 +21,7 @@ macro_rules! routes {
 mod access;
 mod balancing;
 mod clients;
+mod connect;
 mod dead_letters;
 mod groups;
 mod hot_keys;
@@ -46,6 +47,7 @@ pub(crate) fn routes() -> PageRoutes {
         schemas::routes(),
         dead_letters::routes(),
         mirrors::routes(),
+        connect::routes(),
         clients::routes(),
         refusals::routes(),
         transactions::routes(),
