@@ -67,7 +67,7 @@ groups:
           summary: 'Node {{ $labels.instance }} found a damaged data file'
           description: 'A data file was damaged or missing and is being repaired from other replicas. If this recurs, replace the disk.'
       - alert: OttlaDiskFillsUp
-        expr: 'ottla_log_directory_free_bytes{job=~"ottla.*"} < ottla_log_directory_total_bytes{job=~"ottla.*"} / 2 and predict_linear(ottla_log_directory_free_bytes{job=~"ottla.*"}[6h], 86400) < ottla_log_directory_reserve_bytes{job=~"ottla.*"}'
+        expr: 'ottla_log_directory_free_bytes{job=~"ottla.*"} < ottla_log_directory_total_bytes{job=~"ottla.*"} / 2 and predict_linear(ottla_log_directory_free_bytes{job=~"ottla.*"}[6h], 86400) < ottla_log_directory_reserve_bytes{job=~"ottla.*"} and last_over_time(ottla_log_directory_free_bytes{job=~"ottla.*"}[1h] offset 6h)'
         for: 30m
         labels:
           severity: warning
@@ -75,7 +75,7 @@ groups:
           summary: '{{ $labels.directory }} on node {{ $labels.instance }} will be full within a day; {{ $value | humanize1024 }}B are free'
           description: 'The disk is more than half full, and at the rate of the last six hours it will block producers within a day. Reduce retention, expand the disk, or add brokers.'
       - alert: OttlaDiskFillsUpFast
-        expr: 'ottla_log_directory_free_bytes{job=~"ottla.*"} < ottla_log_directory_total_bytes{job=~"ottla.*"} / 2 and predict_linear(ottla_log_directory_free_bytes{job=~"ottla.*"}[30m], 3600) < ottla_log_directory_reserve_bytes{job=~"ottla.*"}'
+        expr: 'ottla_log_directory_free_bytes{job=~"ottla.*"} < ottla_log_directory_total_bytes{job=~"ottla.*"} / 2 and predict_linear(ottla_log_directory_free_bytes{job=~"ottla.*"}[30m], 3600) < ottla_log_directory_reserve_bytes{job=~"ottla.*"} unless 24 * (ottla_log_directory_free_bytes{job=~"ottla.*"} offset 5m - ottla_log_directory_free_bytes{job=~"ottla.*"}) < ottla_log_directory_free_bytes{job=~"ottla.*"} - ottla_log_directory_reserve_bytes{job=~"ottla.*"}'
         for: 5m
         labels:
           severity: critical
@@ -99,13 +99,13 @@ groups:
           summary: 'The last backup of node {{ $labels.instance }} is {{ $value | humanizeDuration }} old'
           description: 'The node''s last successful backup is more than 26 hours old. Check the job that runs `ottla backup`, and search the node''s log for `backup failed`.'
       - alert: OttlaBackupMissing
-        expr: 'count by (job, instance) (last_over_time(ottla_log_directory_total_bytes{job=~"ottla.*"}[1h])) unless on (job, instance) last_over_time(ottla_backup_last_success_timestamp_seconds{job=~"ottla.*"}[1h]) and on (job) last_over_time(ottla_backup_last_success_timestamp_seconds{job=~"ottla.*"}[1h])'
+        expr: 'count by (job, instance) (last_over_time(ottla_log_directory_total_bytes{job=~"ottla.*"}[1h])) unless on (job, instance) last_over_time(ottla_backup_last_success_timestamp_seconds{job=~"ottla.*"}[1h]) and on (job) last_over_time(ottla_backup_last_success_timestamp_seconds{job=~"ottla.*"}[7d])'
         for: 26h
         labels:
           severity: warning
         annotations:
           summary: 'Node {{ $labels.instance }} has no backup'
-          description: 'Other nodes of the cluster are backed up, but this node is not, for example because it is new. Run `ottla backup` on it regularly.'
+          description: 'The cluster has had backups, but this node has none, for example because it is new or was restored. Run `ottla backup` on it regularly.'
       - alert: OttlaUnderReplicated
         expr: 'sum by (job, broker) (ottla_replicas_out_of_sync{job=~"ottla.*"} and on (job, instance) kafka_server_replicamanager_underreplicatedpartitions{job=~"ottla.*"} > 0) or on (job) sum by (job) (kafka_server_replicamanager_underreplicatedpartitions{job=~"ottla.*"}) > 0'
         for: 10m
@@ -139,7 +139,7 @@ groups:
           summary: 'Group {{ $labels.consumergroup }} is {{ $value | humanize }} records behind in a partition of topic {{ $labels.topic }}'
           description: 'A consumer group is falling behind. Check its consumers. If this lag is normal for the topic, adjust the alert''s threshold.'
       - alert: OttlaConsumerTimeLag
-        expr: 'max by (job, consumergroup, topic) (last_over_time(ottla_consumergroup_lag_seconds{job=~"ottla.*"}[2m])) > 300 and on (job, consumergroup, topic) last_over_time(kafka_consumergroup_current_offset{job=~"ottla.*"}[2m]) < last_over_time(kafka_consumergroup_current_offset{job=~"ottla.*"}[2m] offset 1m) + last_over_time(kafka_consumergroup_lag{job=~"ottla.*"}[2m] offset 1m) and on (job, consumergroup) (max_over_time(kafka_consumergroup_members{job=~"ottla.*",consumergroup!~"__ottla_.*|redrive-.*"}[6h]) > 0 or changes(kafka_consumergroup_current_offset_sum{job=~"ottla.*",consumergroup!~"__ottla_.*|redrive-.*"}[6h]) > 0)'
+        expr: 'max by (job, consumergroup, topic) (last_over_time(ottla_consumergroup_lag_seconds{job=~"ottla.*"}[2m])) > 300 and on (job, consumergroup, topic) (last_over_time(kafka_consumergroup_current_offset{job=~"ottla.*"}[2m]) < last_over_time(kafka_consumergroup_current_offset{job=~"ottla.*"}[2m] offset 1m) + last_over_time(kafka_consumergroup_lag{job=~"ottla.*"}[2m] offset 1m) - 1 unless kafka_consumergroup_lag{job=~"ottla.*"} <= on (job, consumergroup, topic, partition) group_left () sum by (job, consumergroup, topic, partition) (label_replace(increase(ottla_share_delivered_records_total{job=~"ottla.*"}[2m]) + max_over_time(ottla_share_locked_records{job=~"ottla.*"}[2m]) + max_over_time(ottla_share_waiting_records{job=~"ottla.*"}[2m]), "consumergroup", "$1", "group", "(.*)"))) and on (job, consumergroup) (last_over_time(kafka_consumergroup_members{job=~"ottla.*",consumergroup!~"__ottla_.*|redrive-.*"}[10m]) > 0 or max_over_time(kafka_consumergroup_members{job=~"ottla.*",consumergroup!~"__ottla_.*|redrive-.*"}[6h:5m]) > 0 or changes(kafka_consumergroup_current_offset_sum{job=~"ottla.*",consumergroup!~"__ottla_.*|redrive-.*"}[6h:5m]) > 0)'
         for: 5m
         labels:
           severity: warning
@@ -147,7 +147,7 @@ groups:
           summary: 'Group {{ $labels.consumergroup }} is {{ $value | humanizeDuration }} behind in topic {{ $labels.topic }}'
           description: 'A group''s oldest unread record is more than five minutes old. Run `ottla groups describe` for the cause. If this lag is normal for the group, adjust the alert''s threshold.'
       - alert: OttlaConsumerStalled
-        expr: 'max by (job, consumergroup, topic, partition) (last_over_time(ottla_consumergroup_stalled_partition{job=~"ottla.*"}[2m])) unless on (job, consumergroup, topic, partition) (changes(kafka_consumergroup_current_offset{job=~"ottla.*"}[2m]) > 0 or label_replace(max_over_time(ottla_share_locked_records{job=~"ottla.*"}[2m]) > 0 or max_over_time(ottla_share_waiting_records{job=~"ottla.*"}[2m]) > 0, "consumergroup", "$1", "group", "(.*)")) and on (job, consumergroup) (max_over_time(kafka_consumergroup_members{job=~"ottla.*",consumergroup!~"__ottla_.*|redrive-.*"}[6h]) > 0 or changes(kafka_consumergroup_current_offset_sum{job=~"ottla.*",consumergroup!~"__ottla_.*|redrive-.*"}[6h]) > 0)'
+        expr: 'max by (job, consumergroup, topic, partition) (last_over_time(ottla_consumergroup_stalled_partition{job=~"ottla.*"}[2m])) unless on (job, consumergroup, topic, partition) (changes(kafka_consumergroup_current_offset{job=~"ottla.*"}[2m]) > 0 or label_replace(max_over_time(ottla_share_locked_records{job=~"ottla.*"}[2m]) > 0 or max_over_time(ottla_share_waiting_records{job=~"ottla.*"}[2m]) > 0, "consumergroup", "$1", "group", "(.*)")) and on (job, consumergroup) (last_over_time(kafka_consumergroup_members{job=~"ottla.*",consumergroup!~"__ottla_.*|redrive-.*"}[10m]) > 0 or max_over_time(kafka_consumergroup_members{job=~"ottla.*",consumergroup!~"__ottla_.*|redrive-.*"}[6h:5m]) > 0 or changes(kafka_consumergroup_current_offset_sum{job=~"ottla.*",consumergroup!~"__ottla_.*|redrive-.*"}[6h:5m]) > 0)'
         for: 5m
         labels:
           severity: warning
@@ -155,7 +155,7 @@ groups:
           summary: 'Group {{ $labels.consumergroup }} is stalled in partition {{ $labels.partition }} of topic {{ $labels.topic }}'
           description: 'Records are waiting in a partition, but the group''s offset is not advancing. Run `ottla groups describe` to see the member and the record that it is stuck at.'
       - alert: OttlaShareLocksExpiring
-        expr: 'sum by (job, group, topic) (ottla_share_expired_locks_total{job=~"ottla.*"} unless last_over_time(ottla_share_expired_locks_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_expired_locks_total{job=~"ottla.*"}[10m])) > 0 unless sum by (job, group, topic) (ottla_share_expired_locks_total{job=~"ottla.*"} unless last_over_time(ottla_share_expired_locks_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_expired_locks_total{job=~"ottla.*"}[10m])) < sum by (job, group, topic) (ottla_share_delivered_records_total{job=~"ottla.*"} unless last_over_time(ottla_share_delivered_records_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_delivered_records_total{job=~"ottla.*"}[10m])) / 100'
+        expr: 'sum by (job, group, topic) (ottla_share_expired_locks_total{job=~"ottla.*"} - last_over_time(ottla_share_expired_locks_total{job=~"ottla.*"}[1h] offset 10m) > 0 or ottla_share_expired_locks_total{job=~"ottla.*"} unless last_over_time(ottla_share_expired_locks_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_expired_locks_total{job=~"ottla.*"}[10m])) > 0 unless sum by (job, group, topic) (ottla_share_expired_locks_total{job=~"ottla.*"} - last_over_time(ottla_share_expired_locks_total{job=~"ottla.*"}[1h] offset 10m) > 0 or ottla_share_expired_locks_total{job=~"ottla.*"} unless last_over_time(ottla_share_expired_locks_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_expired_locks_total{job=~"ottla.*"}[10m])) < sum by (job, group, topic) (ottla_share_delivered_records_total{job=~"ottla.*"} - last_over_time(ottla_share_delivered_records_total{job=~"ottla.*"}[1h] offset 10m) > 0 or ottla_share_delivered_records_total{job=~"ottla.*"} unless last_over_time(ottla_share_delivered_records_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_delivered_records_total{job=~"ottla.*"}[10m])) / 100'
         for: 0m
         labels:
           severity: warning
@@ -163,7 +163,7 @@ groups:
           summary: 'Record locks of share group {{ $labels.group }} are expiring in topic {{ $labels.topic }}'
           description: 'In the last ten minutes, the locks of at least 1% of a share group''s deliveries expired, so those records are processed again. Make the consumers renew their locks or acquire fewer records; `ottla groups describe` names the settings.'
       - alert: OttlaShareRedeliveries
-        expr: 'sum by (job, group, topic) (ottla_share_redelivered_records_total{job=~"ottla.*"} unless last_over_time(ottla_share_redelivered_records_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_redelivered_records_total{job=~"ottla.*"}[10m])) > 20 and sum by (job, group, topic) (ottla_share_redelivered_records_total{job=~"ottla.*"} unless last_over_time(ottla_share_redelivered_records_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_redelivered_records_total{job=~"ottla.*"}[10m])) > sum by (job, group, topic) (ottla_share_delivered_records_total{job=~"ottla.*"} unless last_over_time(ottla_share_delivered_records_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_delivered_records_total{job=~"ottla.*"}[10m])) / 4'
+        expr: 'sum by (job, group, topic) (ottla_share_redelivered_records_total{job=~"ottla.*"} - last_over_time(ottla_share_redelivered_records_total{job=~"ottla.*"}[1h] offset 10m) > 0 or ottla_share_redelivered_records_total{job=~"ottla.*"} unless last_over_time(ottla_share_redelivered_records_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_redelivered_records_total{job=~"ottla.*"}[10m])) > 20 and sum by (job, group, topic) (ottla_share_redelivered_records_total{job=~"ottla.*"} - last_over_time(ottla_share_redelivered_records_total{job=~"ottla.*"}[1h] offset 10m) > 0 or ottla_share_redelivered_records_total{job=~"ottla.*"} unless last_over_time(ottla_share_redelivered_records_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_redelivered_records_total{job=~"ottla.*"}[10m])) > sum by (job, group, topic) (ottla_share_delivered_records_total{job=~"ottla.*"} - last_over_time(ottla_share_delivered_records_total{job=~"ottla.*"}[1h] offset 10m) > 0 or ottla_share_delivered_records_total{job=~"ottla.*"} unless last_over_time(ottla_share_delivered_records_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_delivered_records_total{job=~"ottla.*"}[10m])) / 4'
         for: 5m
         labels:
           severity: warning
@@ -171,7 +171,7 @@ groups:
           summary: 'Share group {{ $labels.group }} is receiving the same records of topic {{ $labels.topic }} repeatedly'
           description: 'In the last ten minutes, more than a quarter of a share group''s deliveries were repeated ones. Its consumers are releasing records, crashing or losing their locks. Run `ottla groups describe`, and check their logs.'
       - alert: OttlaShareRecordsDiscarded
-        expr: 'sum by (job, group, topic) (ottla_share_discarded_records_total{job=~"ottla.*"} unless last_over_time(ottla_share_discarded_records_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_discarded_records_total{job=~"ottla.*"}[10m])) > 0'
+        expr: 'sum by (job, group, topic) (ottla_share_discarded_records_total{job=~"ottla.*"} - last_over_time(ottla_share_discarded_records_total{job=~"ottla.*"}[1h] offset 10m) > 0 or ottla_share_discarded_records_total{job=~"ottla.*"} unless last_over_time(ottla_share_discarded_records_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_discarded_records_total{job=~"ottla.*"}[10m])) > 0'
         for: 0m
         labels:
           severity: warning
@@ -179,7 +179,7 @@ groups:
           summary: 'Share group {{ $labels.group }} discarded records of topic {{ $labels.topic }}'
           description: 'A share group discarded records that reached `share.delivery.count.limit`. Check its consumers, and redrive the records if it has a dead-letter topic. To retry for longer, set `ottla.share.backoff.ms`.'
       - alert: OttlaDeadLettersFailing
-        expr: 'sum by (job, group, topic) (ottla_share_failed_dead_letters_total{job=~"ottla.*"} unless last_over_time(ottla_share_failed_dead_letters_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_failed_dead_letters_total{job=~"ottla.*"}[10m])) > 0'
+        expr: 'sum by (job, group, topic) (ottla_share_failed_dead_letters_total{job=~"ottla.*"} - last_over_time(ottla_share_failed_dead_letters_total{job=~"ottla.*"}[1h] offset 10m) > 0 or ottla_share_failed_dead_letters_total{job=~"ottla.*"} unless last_over_time(ottla_share_failed_dead_letters_total{job=~"ottla.*"}[1h] offset 10m) or increase(ottla_share_failed_dead_letters_total{job=~"ottla.*"}[10m])) > 0'
         for: 0m
         labels:
           severity: critical

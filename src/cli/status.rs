@@ -149,7 +149,9 @@ fn print_status(
     let (id, traffic) = (printable(&status.cluster_id), traffic.unwrap_or_default());
     print_line(format_args!("\nCluster {id}: {topics}, {partitions}{traffic}"));
     if status.source == StatusSource::Facts {
-        print_line(format_args!("Last backup: {}", describe_backups(status.nodes.iter().map(|it| it.id), backups)));
+        // A dedicated controller takes no requests from clients.
+        let brokers = status.nodes.iter().filter(|node| node.broker.is_some()).map(|node| node.id);
+        print_line(format_args!("Last backup: {}", describe_backups(brokers, backups)));
     }
     print_line("");
     print_nodes(status, upgrade);

@@ -23,8 +23,9 @@ const JOB: &str = r#"job=~"ottla.*""#;
 
 /// The groups that are expected to read. One that has neither had a member nor committed for six hours was abandoned.
 /// Delay topics and `ottla redrive` store their progress in groups, too, and leave records unread on purpose.
-const ACTIVE_GROUPS: &str = "(max_over_time(kafka_consumergroup_members{JOB,NOT_BUILT_IN}[6h]) > 0 \
-    or changes(kafka_consumergroup_current_offset_sum{JOB,NOT_BUILT_IN}[6h]) > 0)";
+const ACTIVE_GROUPS: &str = "(last_over_time(kafka_consumergroup_members{JOB,NOT_BUILT_IN}[10m]) > 0 \
+    or max_over_time(kafka_consumergroup_members{JOB,NOT_BUILT_IN}[6h:5m]) > 0 \
+    or changes(kafka_consumergroup_current_offset_sum{JOB,NOT_BUILT_IN}[6h:5m]) > 0)";
 const NOT_BUILT_IN: &str = r#"consumergroup!~"__ottla_.*|redrive-.*""#;
 
 // Where `or on (job)` follows, the alert also fires if no series names the node, as with earlier versions. Ranges of
@@ -81,10 +82,13 @@ const ALERTS: &[Alert<&str>] = &[
         summary: "<directory> on node <instance> will be full within a day; {{ $value | humanize1024 }}B are free",
         description: "The disk is more than half full, and at the rate of the last six hours it will block producers \
             within a day. Reduce retention, expand the disk, or add brokers" },
+    // A regression keeps the slope of a step that has ended, so the last five minutes must have half the rate, too.
     Alert { name: "OttlaDiskFillsUpFast", lasts: "5m", severity: "critical",
         query: "ottla_log_directory_free_bytes{JOB} < ottla_log_directory_total_bytes{JOB} / 2 \
             and predict_linear(ottla_log_directory_free_bytes{JOB}[30m], 3600) \
-            < ottla_log_directory_reserve_bytes{JOB}",
+            < ottla_log_directory_reserve_bytes{JOB} \
+            unless 24 * (ottla_log_directory_free_bytes{JOB} offset 5m - ottla_log_directory_free_bytes{JOB}) \
+            < ottla_log_directory_free_bytes{JOB} - ottla_log_directory_reserve_bytes{JOB}",
         summary: "<directory> on node <instance> will be full within an hour; {{ $value | humanize1024 }}B are free",
         description: "The disk is more than half full, and at the rate of the last 30 minutes it will block producers \
             within an hour. Find the topic or the other program that is filling it, and free up space" },
@@ -101,10 +105,10 @@ const ALERTS: &[Alert<&str>] = &[
     Alert { name: "OttlaBackupMissing", lasts: "26h", severity: "warning",
         query: "count by (job, instance) (last_over_time(ottla_log_directory_total_bytes{JOB}[1h])) \
             unless on (job, instance) last_over_time(ottla_backup_last_success_timestamp_seconds{JOB}[1h]) \
-            and on (job) last_over_time(ottla_backup_last_success_timestamp_seconds{JOB}[1h])",
+            and on (job) last_over_time(ottla_backup_last_success_timestamp_seconds{JOB}[7d])",
         summary: "Node <instance> has no backup",
-        description: "Other nodes of the cluster are backed up, but this node is not, for example because it is new. \
-            Run `ottla backup` on it regularly" },
+        description: "The cluster has had backups, but this node has none, for example because it is new or was \
+            restored. Run `ottla backup` on it regularly" },
     Alert { name: "OttlaUnderReplicated", lasts: "10m", severity: "warning",
         query: "sum by (job, broker) (ottla_replicas_out_of_sync{JOB} \
             and on (job, instance) kafka_server_replicamanager_underreplicatedpartitions{JOB} > 0) \
@@ -128,11 +132,19 @@ const ALERTS: &[Alert<&str>] = &[
         description: "A consumer group is falling behind. Check its consumers. If this lag is normal for the topic, \
             adjust the alert's threshold" },
     // Producers may set old timestamps, so the offsets must confirm that records have waited for at least a minute.
+    // One offset may be a transaction marker. A long job keeps a share group's start offset old, so such a group is
+    // behind only if it has more than the records that it holds or has just received.
     Alert { name: "OttlaConsumerTimeLag", lasts: "5m", severity: "warning",
         query: "max by (job, consumergroup, topic) (last_over_time(ottla_consumergroup_lag_seconds{JOB}[2m])) > 300 \
-            and on (job, consumergroup, topic) last_over_time(kafka_consumergroup_current_offset{JOB}[2m]) \
+            and on (job, consumergroup, topic) (last_over_time(kafka_consumergroup_current_offset{JOB}[2m]) \
             < last_over_time(kafka_consumergroup_current_offset{JOB}[2m] offset 1m) \
-            + last_over_time(kafka_consumergroup_lag{JOB}[2m] offset 1m) \
+            + last_over_time(kafka_consumergroup_lag{JOB}[2m] offset 1m) - 1 \
+            unless kafka_consumergroup_lag{JOB} <= on (job, consumergroup, topic, partition) group_left () \
+            sum by (job, consumergroup, topic, partition) (label_replace(\
+            increase(ottla_share_delivered_records_total{JOB}[2m]) \
+            + max_over_time(ottla_share_locked_records{JOB}[2m]) \
+            + max_over_time(ottla_share_waiting_records{JOB}[2m]), \
+            \"consumergroup\", \"$1\", \"group\", \"(.*)\"))) \
             and on (job, consumergroup) ACTIVE_GROUPS",
         summary: "Group <consumergroup> is {{ $value | humanizeDuration }} behind in topic <topic>",
         description: "A group's oldest unread record is more than five minutes old. Run `ottla groups describe` for \
@@ -263,13 +275,13 @@ fn alert_of(condition: &Condition) -> Alert<String> {
 /// The PromQL of a query, in which the names of this file's constants stand for their values.
 ///
 /// `RECENT(counter)` is the increase of a share group's counter in the last ten minutes. `increase` misses what
-/// happened before the first scrape of a series, so a new series counts with its whole value.
+/// happened before the first scrape of a series, so a new series counts with its whole value, and one
+/// that returns after a gap counts with its difference from the value before the gap.
 fn expression(query: &str) -> String {
     let recent = |counter: &str| {
-        format!(
-            "sum by (job, group, topic) ({counter}{{JOB}} unless last_over_time({counter}{{JOB}}[1h] offset 10m) \
-             or increase({counter}{{JOB}}[10m]))"
-        )
+        let now = format!("{counter}{{JOB}}");
+        let before = format!("last_over_time({now}[1h] offset 10m)");
+        format!("sum by (job, group, topic) ({now} - {before} > 0 or {now} unless {before} or increase({now}[10m]))")
     };
     let query = replace_between(query, "RECENT(", ')', recent);
     query.replace("ACTIVE_GROUPS", ACTIVE_GROUPS).replace("NOT_BUILT_IN", NOT_BUILT_IN).replace("JOB", JOB)

@@ -159,9 +159,24 @@ SCENARIOS: dict[str, tuple[list[tuple[str, str]], dict[int, list[str] | None]]] 
         group("0 1x120", "1x120", age="0+60x120", stalled="1x120", members="0x120", name="__ottla_delay.t"),
         {115: NEVER}),
     "a long job holds the start offset": (
-        [*group("7x120", "1x120", stalled="1x120"), share("locked_records", "1x120")], {115: NEVER}),
+        [*group("7x120", "9x120", age="0+60x120", stalled="1x120"), share("locked_records", "1x120"),
+         share("waiting_records", "0x120"), share("delivered_records_total", "0+50x120")], {115: NEVER}),
     "a job waits for its retry": (
-        [*group("7x120", "1x120", stalled="1x120"), share("waiting_records", "1x120")], {115: NEVER}),
+        [*group("7x120", "3x120", age="0+60x120", stalled="1x120"), share("locked_records", "0x120"),
+         share("waiting_records", "3x120"), share("delivered_records_total", "9x120")], {115: NEVER}),
+    "a queue has a backlog": (
+        [*group("0+50x120", "9000x120", age="900x120"), share("locked_records", "10x120"),
+         share("waiting_records", "0x120"), share("delivered_records_total", "0+50x120")],
+        {20: ["OttlaConsumerTimeLag"]}),
+    "old timestamps, beside an idle partition that ends with a marker": (
+        [*group("0+100x120", "5x120", age="90000x120"),
+         ('kafka_consumergroup_current_offset{consumergroup="g",topic="t",partition="2"}', "7x120"),
+         ('kafka_consumergroup_lag{consumergroup="g",topic="t",partition="2"}', "1x120")], {115: NEVER}),
+    "dead letters fail in the second run of a worker": (
+        [share("failed_dead_letters_total", "0x5 stale _x25 50x60")], {35: ["OttlaDeadLettersFailing"], 50: []}),
+    "a reassignment takes a sixth of a disk": (disk("550x60 520-30x4 400x60"), {115: NEVER}),
+    "a restored cluster is not backed up": (
+        [*disk("900x1700"), (BACKUP, "0x9 stale")], {1700: ["OttlaBackupMissing"]}),
     "dead letters fail before the first scrape": (
         [share("failed_dead_letters_total", "_x30 50x60")], {31: ["OttlaDeadLettersFailing"], 45: []}),
     "records are discarded before the first scrape": (

@@ -112,6 +112,8 @@ def check_history(server: Prometheus, expected: set[str]) -> None:
         return [series["metric"] for series in server.get("query", query=f"max_over_time({selector}[1h])")["result"]]
 
     assert labels('ALERTS{job="ottla-healthy",alertstate="firing"}') == []
+    # A short run ends before most rules could fire. The trend of a disk means little after so few minutes.
+    assert server.values('ALERTS{job="ottla-healthy",alertname!="OttlaDiskFillsUpFast"}') == []
     for query in EVIDENCE:
         assert server.values(query.replace("JOB", 'job="ottla-healthy"')), query
     fired = labels('ALERTS{job="ottla-incidents",alertstate="firing"}')
