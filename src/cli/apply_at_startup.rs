@@ -3,6 +3,8 @@
 //! Invariants: nothing is deleted. No failure stops the broker, because a mistake in a shared directory would otherwise
 //! stop every node at its next restart.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::future::pending;
 use std::net::Ipv4Addr;
@@ -16,7 +18,7 @@ use ottla_base::phrases::printable;
 use ottla_broker::principal::Principal;
 use ottla_client::{KafkaClient, RetryPolicy};
 use ottla_server::Server;
-use ottla_tools::seed::{ApplyMode, ApplyOptions, ApplyTarget, Plan, Seed};
+use ottla_tools::seed::{ApplyMode, ApplyOptions, ApplyTarget, Plan, PlanSummary, Seed};
 
 const CLIENT_ID: &str = "ottla-apply";
 /// The other brokers, or the schema registry, may still be starting.
@@ -47,10 +49,13 @@ async fn apply(client: &KafkaClient, directory: &Path) -> Result<usize, String> 
     let seed = Seed::read(directory, read_text)?;
     seed.warnings.iter().for_each(|warning| log_warning(warning));
     let mut backoff = ATTEMPTS.begin(client.env());
+    let created = RefCell::default();
     let mut last_failure = String::new();
     loop {
-        let failure = match Box::pin(attempt(client, &seed)).await {
-            Ok(changes) => return Ok(changes),
+        let failure = match Box::pin(attempt(client, &seed, &created)).await {
+            // Waiting resolves no conflict.
+            Ok(PlanSummary { conflicts, .. }) if !conflicts.is_empty() => return Err(conflicts.join(". ")),
+            Ok(summary) => return Ok(summary.changes.len()),
             Err(failure) => failure,
         };
         if failure != last_failure {
@@ -63,18 +68,25 @@ async fn apply(client: &KafkaClient, directory: &Path) -> Result<usize, String> 
     }
 }
 
-async fn attempt(client: &KafkaClient, seed: &Seed) -> Result<usize, String> {
+/// Changes nothing if the plan has a conflict.
+async fn attempt(
+    client: &KafkaClient,
+    seed: &Seed,
+    created: &RefCell<BTreeSet<String>>,
+) -> Result<PlanSummary, String> {
     // OTTLA_PROFILE may name another registry, or hold the credentials for the built-in one.
     let schemas = RecordRegistryArgs { registry_url: None }.schemas(&ClientArgs::default(), client).await?;
-    let options = ApplyOptions { mode: ApplyMode::Startup, ..ApplyOptions::default() };
+    let options = ApplyOptions { mode: ApplyMode::Startup { created }, ..ApplyOptions::default() };
     let target = ApplyTarget { client: client.clone(), schemas, options, progress: &|_| {}, warn: log_warning };
     let plan = Plan::new(seed, &target).await?;
-    plan.execute().await?;
     plan.summary.warnings.iter().for_each(|warning| log_warning(warning));
-    for change in &plan.summary.changes {
-        tracing::info!("apply: {}", printable(&change.to_string()));
+    if plan.summary.conflicts.is_empty() {
+        plan.execute().await?;
+        for change in &plan.summary.changes {
+            tracing::info!("apply: {}", printable(&change.to_string()));
+        }
     }
-    Ok(plan.summary.changes.len())
+    Ok(plan.summary)
 }
 
 fn log_warning(warning: &str) {

@@ -87,7 +87,8 @@ impl ClusterPolicies {
         }
     }
 
-    fn is_registry(&self, topic: &str) -> bool {
+    /// True for the schema registry's topic, whatever its name.
+    pub(crate) fn is_registry(&self, topic: &str) -> bool {
         let default = broker_row(REGISTRY_TOPIC).and_then(|row| row.default);
         self.broker.get(REGISTRY_TOPIC).map(String::as_str).or(default) == Some(topic)
     }

@@ -4,7 +4,7 @@ import json
 import re
 from pathlib import Path
 
-from applying import FILES, MONEY, ORDER, plan, read, run, state, write
+from applying import FILES, MONEY, ORDER, ottla, plan, read, run, state, write
 
 from harness.web import Site
 
@@ -70,6 +70,7 @@ def test_invalid_file(site: Site, work: Path) -> None:
         ("orders.properties", "partitions=3\nottla.delay.target=later", 1, 2),
         ("orders.jsonl", FILES["orders.jsonl"] + '{"value": {"total": "many"}}', 1, 2),
         ("z.jsonl", '{"value": "v"}\n{"value": "v", "partition": 1}', 1, 2),
+        ("z.txt", "v\n" + "v" * 2_000_000, 1, 2),
         ("z.avsc", '{\n"type": "string",,}', 1, 2),
         ("groups/z.properties", "\nshare.record.lock.duration.ms=1h", 1, 2),
         ("acls.json", '[\n{"principal": "User:a", "operation": "read", "resource_type": "topic"}]', 2, 2),
@@ -94,7 +95,21 @@ def test_conflicts(site: Site, work: Path) -> None:
         files = write(work / name, {**FILES, name: text, "new.properties": ""})
         assert [said in conflict for conflict in plan(site, files)["conflicts"]] == [True]
         assert "nothing was changed" in run(site, "apply", files, code=1)
+    stricter = {"subjects.json": '[{"subject": "shop/money", "compatibility": "FULL"}]',
+                "shop%2Fmoney.avsc": json.dumps({**MONEY, "fields": []})}
+    assert "is incompatible" in run(site, "apply", write(work / "stricter", stricter), code=1)
     assert state(site) == before
+    run(site, "apply", write(work / "later", {"shop%2Fmoney.avsc": stricter["shop%2Fmoney.avsc"]}))
+    assert "has a later version" in plan(site, work / "files")["conflicts"][0]
+
+
+def test_files_as_windows_saves_them(site: Site, work: Path) -> None:
+    expected = plan(site, write(work / "plain", FILES))
+    for encoding in ("utf-8-sig", "utf-16"):
+        for name, text in FILES.items():
+            spread = json.dumps(json.loads(text), indent=2) if name.endswith(".json") else text
+            (write(work / encoding, {name: ""}) / name).write_text(spread, encoding, newline="\r\n")
+        assert plan(site, work / encoding) == expected
 
 
 def test_deleting_records(site: Site, work: Path) -> None:
@@ -111,6 +126,25 @@ def test_deleting_records(site: Site, work: Path) -> None:
     assert state(site) == before
     run(site, "apply", files, "--prune=settings", "--delete-records", "t", "--yes")
     assert "retention.ms" not in state(site)["t.properties"]
+    run(site, "apply", write(files, {"c.properties": "cleanup.policy=compact\nmin.compaction.lag.ms=30d"}))
+    write(files, {"c.properties": "cleanup.policy=compact\nmin.compaction.lag.ms=0"})
+    assert "--delete-records=c" in run(site, "apply", files, code=1)
+
+
+def test_settings_that_are_never_pruned(work: Path) -> None:
+    """The controller sets ottla.encrypt, and loading the records sets retention.ms."""
+    (work / "root.key").write_text(ottla("encryption", "new-root-key").stdout)
+    (work / "root.key").chmod(0o600)
+    settings = {"ottla.encrypt": "true", "ottla.encryption.root.key": f"file:{work}/root.key",
+                "ottla.registry.topic": "schemas"}
+    with Site(work, settings=settings) as site:
+        site.await_registry()
+        files = write(work / "files", {"t.jsonl": '{"timestamp": 1500000000000, "value": "v"}', "s.avsc": '"int"'})
+        run(site, "apply", files)
+        exported = state(site)
+        assert exported["t.properties"].endswith("ottla.encrypt=true\nretention.ms=-1\n")
+        assert "schemas.properties" not in exported
+        plan(site, files, "--prune", "--skip", "records", code=0)
 
 
 def test_prune(site: Site, work: Path) -> None:
@@ -120,7 +154,7 @@ def test_prune(site: Site, work: Path) -> None:
     before = state(site)
     (work / "empty").mkdir()
     assert "has no seed files" in run(site, "apply", work / "empty", "--prune", "--yes", code=2)
-    wrong = write(work / "wrong", {"todo.txt": "buy milk"})
+    wrong = write(work / "wrong", {"todo.txt": "buy milk", "groups/.gitkeep": ""})
     assert "the topic has up to 1 record" in run(site, "apply", wrong, "--prune", "--yes", code=1)
     assert {change["kind"] for change in plan(site, wrong, "--prune")["changes"]} == {"topic", "records"}
     assert state(site) == before
@@ -144,6 +178,8 @@ def test_lockout(site: Site, work: Path) -> None:
         write(files, {"acls.json": json.dumps(acls)})
         assert "could lock you out" in run(site, "apply", files, "--prune", "--yes", code=1, user="reader")
         assert plan(site, files, "--prune")["conflicts"] == [], "a super user cannot be locked out"
+    site.allow("broker", "CLUSTER_ACTION", "CLUSTER")
+    assert "User:broker would lose ClusterAction" in plan(site, files, "--prune")["conflicts"][0]
     run(site, "apply", files, "--allow-lockout", user="reader")
     assert '"DENY"' in state(site)["acls.json"]
 
@@ -176,11 +212,11 @@ def test_attempt_after_a_failure(site: Site, work: Path) -> None:
 
 def test_warnings(site: Site, work: Path) -> None:
     files = write(work / "files", {
-        "later.properties": "ottla.delay.target=mial", "topics/t.properties": "", "old.properties": "retention.ms=1d",
+        "later.properties": "ottla.delay.target=mial", "schemas/t.avsc": "", "old.properties": "retention.ms=1d",
         "old.jsonl": '{"timestamp": 1500000000000, "value": "v"}',
         "groups/g.properties": "errors.deadletterqueue.topic.name=dlq.typo"})
     warnings = "\n".join(plan(site, files)["warnings"])
-    assert [it for it in ("mial", "dlq.typo", "topics: ignored", "old.jsonl: line 1") if it not in warnings] == []
+    assert [it for it in ("mial", "dlq.typo", "schemas: ignored", "old.jsonl: line 1") if it not in warnings] == []
 
 
 def test_another_registry(site: Site, work: Path) -> None:

@@ -133,8 +133,9 @@ def test_seed_keeps_old_records(work: Path) -> None:
 
 
 def test_seed_of_a_queue(work: Path) -> None:
-    """ACLs do not prevent a directory for production from being used."""
+    """ACLs and replicas do not prevent a directory for production from being used."""
     files = {"jobs.txt": "first", "groups/workers.properties": "share.auto.offset.reset=earliest",
+             "jobs.properties": "replication.factor=3\nmin.insync.replicas=2",
              "acls.json": '[{"principal": "User:a", "operation": "all", "resource_type": "cluster"}]'}
     with dev(work, "--seed", seeded(work, files)) as broker:
         settings = {"bootstrap.servers": broker.addresses["bootstrap_servers"], "group.id": "workers"}

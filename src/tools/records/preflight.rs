@@ -17,6 +17,8 @@ pub(crate) struct InputSurvey {
     pub oldest: Option<(WallMillis, u64)>,
     pub highest_partition: Option<(PartitionIndex, u64)>,
     pub first_without_key: Option<u64>,
+    /// The bytes of the key and the value.
+    pub largest: (usize, u64),
 }
 
 /// The error names the line.
@@ -43,6 +45,8 @@ pub(crate) async fn survey_lines(
                 None => {}
             }
             survey.records += 1;
+            let bytes = record.key.iter().chain(&record.value).map(|part| part.len()).sum();
+            survey.largest = survey.largest.max((bytes, number));
             survey.oldest = survey.oldest.into_iter().chain(record.timestamp_ms.map(|ms| (ms, number))).min();
             survey.highest_partition = survey.highest_partition.max(record.partition.map(|index| (index, number)));
             survey.first_without_key = survey.first_without_key.or(record.key.is_none().then_some(number));

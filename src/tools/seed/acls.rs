@@ -8,7 +8,7 @@ use std::collections::BTreeSet;
 use super::batches::Batches;
 use super::change::{Action, PlanSummary};
 use super::files::Seed;
-use super::lockout::{AuthorizerOutline, governs_acls, locked_out};
+use super::lockout::{AuthorizerOutline, disabled_broker, governs_acls, locked_out};
 use super::names::ACLS;
 use super::settings::effective_value;
 use super::target::{ApplyError, ApplyMode, ApplyTarget, ResourceKind};
@@ -55,21 +55,29 @@ impl AclSteps {
         }
         steps.create.sort_by_key(|acl| !governs_acls(acl));
         steps.delete.sort_by_key(governs_acls);
-        if options.mode != ApplyMode::Command || steps.create.is_empty() && steps.delete.is_empty() {
+        let is_command = options.mode == ApplyMode::Command;
+        if steps.create.is_empty() && steps.delete.is_empty() {
             return Ok(steps);
         }
-        if !client.may_on_cluster(Operation::Alter).await? {
+        if is_command && !client.may_on_cluster(Operation::Alter).await? {
             let why = seed.blame(ACLS, "cannot change the ACLs: you lack the Alter permission on the cluster");
             batches.note(ErrorCode::ClusterAuthorizationFailed, why, summary);
         } else if !options.allows_lockout && steps.create.iter().chain(&steps.delete).any(governs_acls) {
             let after = if steps.delete.is_empty() { before.union(acls).cloned().collect() } else { acls.clone() };
             let authorizer = read_authorizer(client).await;
-            if let Some(principal) = locked_out(options.principal.as_deref(), &authorizer, &before, &after) {
-                let why = format!(
-                    "this could lock you out: {principal} would lose Alter or Describe on the cluster. Keep those \
-                     permissions in the file. If you are a super user or another principal, add --allow-lockout"
-                );
-                summary.conflicts.push(seed.blame(ACLS, &why));
+            let risk = locked_out(options.principal.as_deref(), &authorizer, &before, &after)
+                .map(|principal| format!("this could lock you out: {principal} would lose Alter or Describe"))
+                .or_else(|| {
+                    let principal = disabled_broker(&authorizer, &steps.delete, &after)?;
+                    Some(format!("this could lock brokers out: {principal} would lose ClusterAction"))
+                });
+            let remedy = "Keep that permission in the file, or add --allow-lockout";
+            match risk {
+                Some(risk) if is_command => {
+                    summary.conflicts.push(seed.blame(ACLS, &format!("{risk} on the cluster. {remedy}")))
+                }
+                Some(risk) => summary.warnings.push(seed.blame(ACLS, &format!("{risk} on the cluster"))),
+                None => {}
             }
         }
         Ok(steps)

@@ -96,7 +96,9 @@ impl SeedExport {
             self.warnings
                 .push(format!("omitted {topics}, such as {first}: a leading underscore marks an internal topic"));
         }
-        let names = Vec::from_iter(names.filter(|name| !target.options.excludes(name)));
+        let settings = ClusterPolicies::read(&target.client).await.ok();
+        let is_registry = |name: &str| settings.as_ref().is_some_and(|settings| settings.is_registry(name));
+        let names = Vec::from_iter(names.filter(|name| !target.options.excludes(name) && !is_registry(name)));
         let topics = read_topics(target, &names, |_, _| false).await?;
         for (name, topic) in &topics {
             let size = format!("{PARTITIONS}={}\n{REPLICATION_FACTOR}={}\n", topic.partitions, topic.replicas);

@@ -48,6 +48,8 @@ pub(super) struct SeedTopic {
     /// Without a properties file, it is empty and names the record file.
     pub settings: SettingsFile,
     pub records: Option<SeedRecords>,
+    /// It has a record file, which this run does not use.
+    pub skips_records: bool,
 }
 
 pub(super) struct SeedRecords {
@@ -91,7 +93,11 @@ impl Seed {
     pub fn skip(&mut self, kind: ResourceKind) {
         match kind {
             ResourceKind::Topics => self.topics.clear(),
-            ResourceKind::Records => self.topics.values_mut().for_each(|topic| topic.records = None),
+            ResourceKind::Records => {
+                for topic in self.topics.values_mut() {
+                    topic.skips_records |= topic.records.take().is_some();
+                }
+            }
             ResourceKind::Groups => self.groups = None,
             ResourceKind::Schemas => self.schemas.clear(),
             ResourceKind::Acls => self.acls = None,
@@ -103,7 +109,7 @@ impl Seed {
 
     pub fn is_empty(&self) -> bool {
         let has_json = self.acls.is_some() || self.quotas.is_some() || self.policies.is_some();
-        self.topics.is_empty() && self.schemas.is_empty() && self.groups.iter().all(BTreeMap::is_empty) && !has_json
+        self.topics.is_empty() && self.schemas.is_empty() && self.groups.is_none() && !has_json
     }
 
     /// True if it has schemas, or records that may need one.
@@ -183,19 +189,22 @@ impl Seed {
         let has_extension = |file: &Path, it: &str| file.extension().is_some_and(|own| own.eq_ignore_ascii_case(it));
         if file_name(directory) != GROUPS {
             // A volume may have a directory that cannot be read, such as lost+found.
-            if list(directory).unwrap_or_default().iter().any(|file| has_extension(file, "properties")) {
+            let extensions = ["properties", "json", "jsonl", "ndjson", "txt", "avsc"];
+            let is_seed_file = |file: &PathBuf| extensions.iter().any(|it| has_extension(file, it));
+            if list(directory).unwrap_or_default().iter().any(is_seed_file) {
                 let directory = directory.display();
-                self.warnings
-                    .push(format!("{directory}: ignored, because the only directory that is read is {GROUPS}"));
+                self.warnings.push(format!(
+                    "{directory}: ignored. Only group settings and Protobuf imports are read from directories"
+                ));
             }
             return Ok(());
         }
-        let groups = self.groups.get_or_insert_default();
         for file in list(directory)?.iter().filter(|file| !file.is_dir() && !has_extension(file, "proto")) {
             let in_file = |why: String| format!("{}: {why}", file.display());
             if has_extension(file, "properties") {
                 let group = name_of(&file.file_stem().unwrap_or_default().to_string_lossy());
-                groups.insert(group, SettingsFile::parse(file, &read_text(file)?).map_err(in_file)?);
+                let settings = SettingsFile::parse(file, &read_text(file)?).map_err(in_file)?;
+                self.groups.get_or_insert_default().insert(group, settings);
             } else {
                 self.warnings.push(in_file("ignored, because the name is not GROUP.properties".into()));
             }
@@ -205,7 +214,8 @@ impl Seed {
 
     fn topic(&mut self, name: &str, file: &Path) -> Result<&mut SeedTopic, String> {
         check_topic_name(name).map_err(|why| format!("invalid topic name: {why}"))?;
-        let topic = SeedTopic { partitions: None, replicas: None, settings: SettingsFile::empty(file), records: None };
+        let settings = SettingsFile::empty(file);
+        let topic = SeedTopic { partitions: None, replicas: None, settings, records: None, skips_records: false };
         Ok(self.topics.entry(name.to_owned()).or_insert(topic))
     }
 
@@ -235,6 +245,7 @@ impl Seed {
             }
         }
         let draft = SchemaDraft { schema_type, references, text, normalize: false };
+        self.warnings.extend(draft.warnings().iter().map(|warning| format!("{}: {warning}", file.display())));
         self.schemas.push(SeedSchema { file: file.to_owned(), subject: subject.to_owned(), draft });
         Ok(())
     }

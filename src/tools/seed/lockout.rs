@@ -42,6 +42,21 @@ pub(super) fn locked_out(
     candidates.into_iter().find(loses).map(str::to_owned)
 }
 
+/// A principal that loses ClusterAction, which a broker needs unless it is a super user.
+pub(super) fn disabled_broker<'a>(
+    authorizer: &AuthorizerOutline,
+    deleted: &'a [Acl],
+    after: &BTreeSet<Acl>,
+) -> Option<&'a String> {
+    let grants = |acl: &&Acl| {
+        let is_of_cluster = acl.pattern.resource_type == ResourceType::Cluster;
+        is_of_cluster && is_allow(acl) && acl.rule.operation.implies(Operation::ClusterAction)
+    };
+    let kept = BTreeSet::from_iter(after.iter().filter(grants).map(|acl| &acl.rule.principal));
+    let mut principals = deleted.iter().filter(grants).map(|acl| &acl.rule.principal);
+    principals.find(|principal| !kept.contains(principal) && !authorizer.super_users.contains(principal))
+}
+
 /// True for the ACLs of the cluster, and for role memberships.
 pub(super) fn governs_acls(acl: &Acl) -> bool {
     acl.pattern.resource_type == ResourceType::Cluster || RoleMembership::of_acl(&acl.pattern, &acl.rule).is_some()

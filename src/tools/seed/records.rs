@@ -11,9 +11,10 @@ use super::change::{Action, PlanSummary};
 use super::files::{Seed, SeedRecords, SeedTopic};
 use super::journal::Journal;
 use super::schemas::{parse, schema_type};
-use super::settings::{CLEANUP_POLICY, RETENTION_MS, effective_value, has_policy};
+use super::settings::{CLEANUP_POLICY, MESSAGE_BYTES_MAX, RETENTION_MS, effective_value, has_policy};
 use super::target::{ApplyError, ApplyMode, ApplyTarget};
 use super::topics::{TopicSteps, offset_sums};
+use crate::policies::ClusterPolicies;
 use crate::records::preflight::{InputSurvey, survey_lines};
 use crate::records::{
     InputChecks, KeyOrValue, LineFormat, LineHandling, LineMeaning, LineRules, LoadedSchema, PartSchema, RecordEncoder,
@@ -24,6 +25,10 @@ use ottla_client::KafkaClient;
 use ottla_records::Codec;
 use ottla_schemas::{JsonStyle, Strictness};
 
+/// The brokers' default limit is not looked up for smaller records.
+const SMALL_RECORD_BYTES: usize = 64 << 10;
+/// The least that a batch adds to the content of its only record.
+const BATCH_HEADER_BYTES: usize = 68;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -52,11 +57,16 @@ impl RecordSteps {
         for file in files(seed) {
             (target.progress)(&format!("checking the records of topic {}", file.name));
             let written = sums.get(file.name).cloned().transpose().map_err(|why| file.blame(&why))?.map(|sum| sum.end);
-            if written.is_some_and(|written| written > 0 || target.options.mode == ApplyMode::Startup) {
+            let is_foreign =
+                matches!(target.options.mode, ApplyMode::Startup { created } if !created.borrow().contains(file.name));
+            if written.is_some_and(|written| written > 0 || is_foreign) {
                 file.check_complete(written.unwrap_or_default(), target, summary).await;
                 continue;
             }
             let encoder = file.encoder(seed, unregistered, target).await?;
+            if let Err(why) = &target.schemas.0 {
+                summary.warnings.push(file.blame(&format!("the records are not serialized with a schema: {why}")));
+            }
             let checked = match Box::pin(file.survey(encoder)).await {
                 Ok(survey) => file.check(&survey, topics, target, summary).await.map(|()| survey.records),
                 // A schema has no ID until it is registered.
@@ -74,7 +84,7 @@ impl RecordSteps {
         Ok(RecordSteps(steps))
     }
 
-    /// The topics in `foreign` were created by another client, which loads their records.
+    /// The topics in `foreign` already existed when they were to be created. Another broker may load their records.
     pub(super) async fn execute(
         &self,
         seed: &Seed,
@@ -83,9 +93,10 @@ impl RecordSteps {
     ) -> Result<(), ApplyError> {
         let journal = if let ApplyMode::Dev { journal } = target.options.mode { Some(Journal(journal)) } else { None };
         for file in files(seed).filter(|file| self.0.binary_search_by_key(&file.name, String::as_str).is_ok()) {
-            if foreign.contains(file.name) {
-                (target.warn)(&file.blame("not loaded, because another client has just created the topic"));
-                continue;
+            match target.options.mode {
+                _ if !foreign.contains(file.name) => {}
+                ApplyMode::Startup { .. } => continue,
+                _ => return Err(file.blame("not loaded, because another client may have created the topic").into()),
             }
             (target.progress)(&format!("loading the records of topic {}", file.name));
             until_listed(&target.client, file.name, true).await?;
@@ -131,6 +142,15 @@ impl RecordFile<'_> {
         let policy = setting(CLEANUP_POLICY).unwrap_or("delete");
         if let Some(line) = survey.first_without_key.filter(|_| has_policy(policy, "compact")) {
             return Err(format!("line {line}: the record has no key, which a compacted topic requires"));
+        }
+        let (bytes, line) = survey.largest;
+        let mut limit = setting(MESSAGE_BYTES_MAX).map(str::to_owned);
+        if limit.is_none() && bytes > SMALL_RECORD_BYTES {
+            let defaults = ClusterPolicies::read(&target.client).await.ok();
+            limit = defaults.and_then(|it| it.default_topic().settings.remove(MESSAGE_BYTES_MAX));
+        }
+        if let Some(limit) = limit.filter(|it| it.parse().is_ok_and(|it: usize| bytes + BATCH_HEADER_BYTES > it)) {
+            return Err(format!("line {line}: the record is too large for {MESSAGE_BYTES_MAX}={limit}"));
         }
         let plan = topics.create.iter_mut().find(|plan| plan.name == self.name);
         if let Some((partition, line)) = survey.highest_partition.filter(|(partition, _)| *partition > 0) {

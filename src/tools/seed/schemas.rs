@@ -6,10 +6,11 @@ use std::collections::BTreeSet;
 
 use super::change::{Action, PlanSummary};
 use super::files::{Seed, SeedSchema};
-use super::target::{ApplyError, ApplyTarget};
-use crate::remote_registry::{RemoteFailure, RemoteRegistry};
+use super::target::{ApplyError, ApplyMode, ApplyTarget};
+use crate::records::SchemaLoader;
+use crate::remote_registry::RemoteFailure;
 use ottla_base::phrases::grouped;
-use ottla_schemas::{ParsedSchema, Referenced, SchemaType, Strictness, WorkBudget};
+use ottla_schemas::{ComparisonPolicy, ParsedSchema, Referenced, SchemaType, Strictness, WorkBudget};
 
 /// The subjects to change.
 #[derive(Default)]
@@ -81,7 +82,7 @@ impl SchemaSteps {
                 self.set_level.insert(subject.clone());
             }
         }
-        let registration = self.registration(seed, schema, registry).await?;
+        let registration = self.registration(seed, schema, &target.schemas).await?;
         let topic = subject.strip_suffix("-value").or(subject.strip_suffix("-key"));
         let topic = topic.filter(|topic| target.options.is_dev() && seed.topics.contains_key(*topic));
         let is_replaceable = match (topic, &registration) {
@@ -98,11 +99,15 @@ impl SchemaSteps {
                 self.register.insert(subject.clone());
             }
             Registration::Latest => {}
-            Registration::Older => summary.warnings.push(format!(
-                "{}: this schema is an older version of subject {subject}, so the latest version is unchanged. To \
-                 remove newer versions, use `ottla schemas delete`",
-                file.display()
-            )),
+            Registration::Older => {
+                let is_command = target.options.mode == ApplyMode::Command;
+                let list = if is_command { &mut summary.conflicts } else { &mut summary.warnings };
+                list.push(format!(
+                    "{}: subject {subject} has a later version than this schema. Update the file, or remove the later \
+                     versions with `ottla schemas delete`",
+                    file.display()
+                ));
+            }
             Registration::Incompatible(reasons) => {
                 let remedy =
                     topic.map(|it| format!(". To replace the schema, start without --seed and delete topic {it}"));
@@ -125,8 +130,9 @@ impl SchemaSteps {
         &self,
         seed: &Seed,
         schema: &SeedSchema,
-        registry: &RemoteRegistry,
+        schemas: &SchemaLoader,
     ) -> Result<Registration, ApplyError> {
+        let registry = schemas.registry().map_err(String::from)?;
         let SeedSchema { subject, draft, .. } = schema;
         let latest = match registry.version(subject, None, false).await {
             Err(failure) if failure.is_not_found() => None,
@@ -141,13 +147,17 @@ impl SchemaSteps {
                 Err(failure) => return Err(failure.into()),
             }
         }
-        parse(seed, schema, Strictness::New)?;
+        let parsed = parse(seed, schema, Strictness::New)?;
         if latest.is_none() {
             return Ok(Registration::NewSubject);
         }
         // The registry can check only with the references and the level that it has now.
         if has_new_reference || self.set_level.contains(subject) {
-            return Ok(Registration::NewVersion);
+            let current = registry.compatibility(Some(subject)).await?;
+            let level = level(seed, subject).or(current["compatibilityLevel"].as_str()).unwrap_or("BACKWARD");
+            let old = schemas.of_subject(subject, None).await.map_err(String::from)?;
+            let reason = old.and_then(|old| incompatibility(&parsed, &old.parsed, level));
+            return Ok(reason.map_or(Registration::NewVersion, Registration::Incompatible));
         }
         let verdict = registry.check(subject, draft, None).await?;
         if verdict["is_compatible"] == true {
@@ -178,6 +188,18 @@ pub(super) fn parse(seed: &Seed, schema: &SeedSchema, strictness: Strictness) ->
 
 pub(super) fn schema_type(schema: &SeedSchema) -> SchemaType {
     SchemaType::named(schema.draft.schema_type).unwrap_or_default()
+}
+
+/// The first reason why `new` may not follow `old` at this compatibility level.
+fn incompatibility(new: &ParsedSchema, old: &ParsedSchema, level: &str) -> Option<String> {
+    let check = |direction: &str, reader: &ParsedSchema, writer: &ParsedSchema| {
+        (level.starts_with(direction) || level.starts_with("FULL")).then_some(())?;
+        match reader.reads(writer, ComparisonPolicy::default(), &mut WorkBudget::new(WorkBudget::STEPS_DEFAULT)) {
+            Ok(reasons) => Some(reasons.first()?.message(direction == "BACKWARD")),
+            Err(why) => Some(why.0),
+        }
+    };
+    check("BACKWARD", new, old).or_else(|| check("FORWARD", old, new))
 }
 
 fn level<'a>(seed: &'a Seed, subject: &str) -> Option<&'a str> {

@@ -15,6 +15,7 @@ use ottla_config::{PropertyEntry, group_row, parse_properties, topic_row};
 pub(super) const PARTITIONS: &str = "partitions";
 pub(super) const REPLICATION_FACTOR: &str = "replication.factor";
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+pub(super) const MESSAGE_BYTES_MAX: &str = "max.message.bytes";
 pub(super) const RETENTION_MS: &str = "retention.ms";
 
 /// A properties file.

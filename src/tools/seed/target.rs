@@ -1,5 +1,7 @@
 //! The cluster that a seed is applied to, the options of the run, and its error.
 
+use std::cell::RefCell;
+use std::collections::BTreeSet;
 use std::fmt;
 use std::path::Path;
 
@@ -41,7 +43,8 @@ pub enum ApplyMode<'a> {
     #[default]
     Command,
     /// A broker. Other brokers may do the same at the same time, so only the creator of a topic loads its records.
-    Startup,
+    /// `created` collects the topics that this broker has created, over all its attempts.
+    Startup { created: &'a RefCell<BTreeSet<String>> },
     /// `ottla dev`, which leaves existing topics unchanged. The journal names the topic that is being loaded.
     Dev { journal: &'a Path },
 }

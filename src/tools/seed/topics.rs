@@ -6,9 +6,10 @@ use std::ops::Range;
 use super::batches::{Batches, SettingChanges, fail_with};
 use super::change::{Action, PlanSummary};
 use super::files::{Seed, SeedTopic};
-use super::settings::{CLEANUP_POLICY, PARTITIONS, REPLICATION_FACTOR, RETENTION_MS, assignment};
+use super::settings::{CLEANUP_POLICY, MESSAGE_BYTES_MAX, PARTITIONS, REPLICATION_FACTOR, RETENTION_MS, assignment};
 use super::target::{ApplyError, ApplyMode, ApplyTarget, ResourceKind};
 use crate::migrate::extents;
+use crate::policies::ClusterPolicies;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::{JOB_ARCHIVE_TOPIC, Offset, internal_topics};
 use ottla_base::phrases::{counted, grouped};
@@ -49,7 +50,7 @@ impl TopicSteps {
     ) -> Result<TopicSteps, ApplyError> {
         let names = Vec::from_iter(seed.topics.keys().map(String::as_str));
         let is_needed = |topic: &str, key: &str| {
-            [CLEANUP_POLICY, RETENTION_MS].contains(&key)
+            [CLEANUP_POLICY, RETENTION_MS, MESSAGE_BYTES_MAX].contains(&key)
                 || seed.topics.get(topic).is_some_and(|topic| topic.settings.values.contains_key(key))
         };
         let mut steps = TopicSteps { live: read_topics(target, &names, is_needed).await?, ..TopicSteps::default() };
@@ -67,6 +68,15 @@ impl TopicSteps {
             }
         }
         steps.create.sort_by_cached_key(|plan| delay_depth(seed, &plan.name));
+        if target.options.is_dev() && steps.create.iter().any(|plan| plan.replicas > Some(1)) {
+            // Files for production also work on a smaller development cluster.
+            let nodes = target.client.describe_cluster().await?.brokers.len() as i16;
+            let mut larger = steps.create.iter_mut().filter(|plan| plan.replicas > Some(nodes)).peekable();
+            if larger.peek().is_some() {
+                summary.warnings.push(format!("{REPLICATION_FACTOR} is limited to {nodes}, the number of nodes"));
+            }
+            larger.for_each(|plan| plan.replicas = Some(nodes));
+        }
         if !seed.topics.is_empty() && target.options.mode == ApplyMode::Command {
             steps.add_extra(seed, target, summary).await?;
         }
@@ -78,8 +88,14 @@ impl TopicSteps {
         // A delay topic is compared with its target, which therefore comes first.
         let rejected = batches.add_partitions(&self.grow).await?;
         fail_with(rejected.iter().map(|it| rejection(seed, "add partitions to topic", it)))?;
-        let rejected = batches.create_topics(&self.create).await?.into_iter();
-        let (existing, rejected): (Vec<_>, Vec<_>) = rejected.partition(|it| it.code == ErrorCode::TopicAlreadyExists);
+        let rejected = batches.create_topics(&self.create).await?;
+        if let ApplyMode::Startup { created } = batches.target.options.mode {
+            let failed = BTreeSet::from_iter(rejected.iter().map(|refusal| &refusal.subject));
+            let names = self.create.iter().map(|plan| &plan.name);
+            created.borrow_mut().extend(names.filter(|name| !failed.contains(name)).cloned());
+        }
+        let (existing, rejected): (Vec<_>, Vec<_>) =
+            rejected.into_iter().partition(|it| it.code == ErrorCode::TopicAlreadyExists);
         fail_with(rejected.iter().map(|it| rejection(seed, "create topic", it)))?;
         let rejected = batches.alter_settings(&self.alter).await?;
         fail_with(rejected.iter().map(|it| rejection(seed, "change topic", it)))?;
@@ -132,9 +148,12 @@ impl TopicSteps {
         }
         let resource = ConfigResource::Topic(name.to_owned());
         let prunes = target.options.prunes(ResourceKind::Settings);
-        // Loading the records may have set this value.
-        let is_kept = |it: &ConfigDescription| {
-            topic.records.is_some() && it.effective.name == RETENTION_MS && it.effective.value.as_deref() == Some("-1")
+        let is_kept = |it: &ConfigDescription| match (it.effective.name.as_str(), it.effective.value.as_deref()) {
+            // Loading the records may have set this value.
+            (RETENTION_MS, Some("-1")) => topic.records.is_some() || topic.skips_records,
+            // The controller copies this from the brokers, and only an explicit value may end the encryption.
+            ("ottla.encrypt", Some("true")) => true,
+            _ => false,
         };
         let diff = topic.settings.diff(&resource, settings, prunes, is_kept, summary);
         details.extend(diff.details);
@@ -162,6 +181,9 @@ impl TopicSteps {
             check_listing(target, topics.iter().map(|topic| topic.name.as_str()).collect()).await?;
         }
         topics.retain(|topic| !seed.topics.contains_key(&topic.name) && !target.options.excludes(&topic.name));
+        if prunes && let Ok(settings) = ClusterPolicies::read(&target.client).await {
+            topics.retain(|topic| !settings.is_registry(&topic.name));
+        }
         for topic in topics {
             if summary.add_extra(prunes, "topic", &topic.name, Vec::new()) {
                 self.delete.push(topic.name);
