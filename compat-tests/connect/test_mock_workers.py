@@ -206,9 +206,29 @@ def test_the_lag_of_foreign_workers_is_unknown(work: Path) -> None:
         site.ottla("produce", "orders", given=b"a\nb\n")
         site.ottla("groups", "seek", "connect-sink", "--topic", "orders", "--to", "earliest", "--yes")
         until("the lag", lambda: json.loads(site.ottla("connect", "--json"))["connectors"][0]["lag"] == 2)
+        worker.add("sink", {"consumer.override.bootstrap.servers": "another:9092"})
+        assert json.loads(site.ottla("connect", "--json"))["connectors"][0]["lag"] is None
+        worker.add("sink")
         worker.kafka_cluster_id = "another"
         assert json.loads(site.ottla("connect", "--json"))["connectors"][0]["lag"] is None
         assert "another Kafka cluster" in site.ottla("connect", "describe", "sink")
+
+
+def test_a_slow_restart_and_disabled_topic_tracking(work: Path) -> None:
+    def respond(method: str, path: str) -> Response | None:
+        # As a worker that waits for a hanging task to stop.
+        time.sleep(1.5 if method == "POST" else 0)
+        return (403, {}, {}) if path.endswith("/topics") else None
+
+    with MockWorker() as worker:
+        worker.add("sink", {"region": "north", "zone": "south"})
+        worker.override = respond
+        settings = {"ottla.connect.urls": worker.url, "ottla.connect.timeout.ms": "1000",
+                    "ottla.connect.visible.keys": "region"}
+        with Site(work, settings=settings) as site:
+            assert "accepted" in site.ottla("connect", "restart", "sink", "--task", "0")
+            shown = site.ottla("connect", "describe", "sink")
+            assert "topic.tracking.enable" in shown and "north" in shown and "south" not in shown, shown
 
 
 def test_invalid_settings_fail_startup(work: Path) -> None:

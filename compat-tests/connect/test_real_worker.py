@@ -1,4 +1,4 @@
-"""Kafka's Connect worker, with HTTPS and Basic authentication, through `ottla connect` and the console."""
+"""Kafka's Connect worker, with mutual TLS and Basic authentication, through `ottla connect` and the console."""
 
 import json
 import os
@@ -13,7 +13,7 @@ import pytest
 from harness.broker import free_ports
 from harness.stores import KEY, must
 from harness.waiting import until
-from harness.web import Site, Web, basic, segment
+from harness.web import Site, Web, basic
 from playwright.sync_api import expect
 from process import JavaProcess
 from stage import MARKUP, NARROW, WIDE, Tab
@@ -69,6 +69,9 @@ def _worker_settings(site: Site, port: int) -> dict[str, str]:
         "listeners.https.ssl.keystore.type": "PKCS12",
         "listeners.https.ssl.keystore.location": str(site.work.parent / "worker.p12"),
         "listeners.https.ssl.keystore.password": "store-secret", "listeners.https.ssl.key.password": "store-secret",
+        "listeners.https.ssl.client.auth": "required", "listeners.https.ssl.truststore.type": "PKCS12",
+        "listeners.https.ssl.truststore.location": str(site.work.parent / "worker.p12"),
+        "listeners.https.ssl.truststore.password": "store-secret",
         "rest.extension.classes": f"{AUTHENTICATION}.BasicAuthSecurityRestExtension",
         "config.providers": "file",
         "config.providers.file.class": "org.apache.kafka.common.config.provider.FileConfigProvider",
@@ -84,6 +87,8 @@ def deployment() -> Iterator[Deployment]:
          "-addext", "basicConstraints=CA:FALSE", "-addext", "subjectAltName=IP:127.0.0.1")
     must("openssl", "pkcs12", "-export", "-in", certificate, "-inkey", key, "-out", work / "worker.p12",
          "-passout", "pass:store-secret")
+    identity = work / "identity.pem"
+    identity.write_text(key.read_text() + certificate.read_text())
     (work / "users").write_text("monitor=monitor-secret\n")
     (work / "jaas").write_text(
         f'KafkaConnect {{ {AUTHENTICATION}.PropertyFileLoginModule required file="{work / "users"}"; }};')
@@ -91,12 +96,14 @@ def deployment() -> Iterator[Deployment]:
     settings = {"ottla.connect.urls": f"https://127.0.0.1:{down},https://127.0.0.1:{port}",
                 "ottla.connect.basic.auth.user.info": "monitor:monitor-secret", "ottla.connect.timeout.ms": "25000",
                 "ottla.connect.ssl.truststore.location": str(certificate),
+                "ottla.connect.ssl.keystore.location": str(work / "worker.p12"),
+                "ottla.connect.ssl.keystore.password": "store-secret",
                 "offsets.topic.num.partitions": "1", "group.initial.rebalance.delay.ms": "0"}
     with Site(work / "site", settings=settings, secured=True) as site:
         process = JavaProcess("worker", "org.apache.kafka.connect.cli.ConnectDistributed", _worker_settings(site, port),
                               work)
         process.start(f"-Djava.security.auth.login.config={work / 'jaas'}")
-        worker = Web(f"https://127.0.0.1:{port}", basic("monitor"), certificate)
+        worker = Web(f"https://127.0.0.1:{port}", basic("monitor"), certificate, identity)
 
         def is_ready() -> bool:
             assert process.process.poll() is None, process.log_tail()
@@ -106,7 +113,7 @@ def deployment() -> Iterator[Deployment]:
 
         try:
             until("the worker", is_ready, limit_s=300)
-            assert Web(worker.url, None, certificate).get("/connectors").status == 401
+            assert Web(worker.url, None, certificate, identity).get("/connectors").status == 401
             yield Deployment(site, worker, f"127.0.0.1:{port}")
         finally:
             process.kill()
@@ -221,17 +228,16 @@ def test_traces_of_a_real_worker_show_no_secret(deployment: Deployment) -> None:
 
 
 def test_unusual_names_reach_their_own_connector(deployment: Deployment) -> None:
-    """Each name is described. A change reaches that connector, or fails with an error."""
+    """Every name is described. The worker accepts no slash, percent sign or dot segment in a path."""
     site = deployment.site
     deployment.create_sink("plain", "plain").parent.mkdir()
     for number, name in enumerate(["a.b c+d?e#f&g", "żółw", "plain/tasks/0", "plain;x", "50%", ".."]):
         file = deployment.create_sink(name, f"unusual-{number}")
         assert "NoSuchFileException" in deployment.describe(name)["tasks"][0]["trace"], name
         file.parent.mkdir()
-        if name != ".." and deployment.worker.get(f"/connectors/{segment(name)}/status").status == 200:
+        if name not in ("plain/tasks/0", "50%", ".."):
             site.ottla("connect", "restart", name, "--failed")
             deployment.await_task(name, "RUNNING")
         else:
-            print(f"the worker cannot address {name!r}")
-            assert "cannot restart" in site.ottla("connect", "restart", name, "--failed", code=1)
+            assert "URL" in site.ottla("connect", "restart", name, "--failed", code=1)
     assert deployment.describe("plain")["tasks"][0]["state"] == "FAILED"

@@ -156,7 +156,7 @@ impl ConnectWorkers {
     pub(crate) fn rejection(&self, status: u16) -> String {
         let prefix = &self.settings.prefix;
         let advice = match status {
-            300..400 => format!("redirects are not followed; check {prefix}urls"),
+            300..=399 => format!("redirects are not followed; check {prefix}urls"),
             401 | 403 => format!("check {prefix}basic.auth.user.info"),
             409 => "the workers are rebalancing; try again".to_owned(),
             _ => "see the worker's log".to_owned(),
