@@ -1,6 +1,7 @@
 //! `ottla dev`: its flags, what it prints, and what ends it.
 //!
-//! Invariant: standard output has the addresses and, except with `--json`, the tour of `--demo`. The log goes to standard error.
+//! Invariant: standard output has the addresses and, except with `--json`, the tour of `--demo`. The log goes to
+//! standard error.
 
 use std::cell::Cell;
 use std::collections::BTreeMap;
@@ -67,6 +68,8 @@ pub(super) struct DevArgs {
     ///
     /// The schemas in SUBJECT.avsc, SUBJECT.proto and SUBJECT.schema.json are registered under SUBJECT. Records are
     /// serialized if the subject TOPIC-value or TOPIC-key exists. A topic that already exists is left unchanged.
+    ///
+    /// groups/GROUP.properties holds group settings. For the other files, see `ottla apply --help`.
     #[arg(long, value_name = "DIR")]
     seed: Option<PathBuf>,
 

@@ -8,7 +8,7 @@ import subprocess
 from pathlib import Path
 from typing import Any
 
-from daily_cases import command, kept
+from daily_cases import command, kept, seeded
 from running import PROGRAM, Dev, dev, http, ottla
 
 from harness.waiting import LIMIT_S, until
@@ -74,6 +74,15 @@ def test_demo_continues_in_a_kept_directory(work: Path) -> None:
         assert first < set(ids) and len(ids) == len(set(ids))
         assert "(2 h)" in command(broker, "configs", "get", "--topic", "shop.orders", "retention.ms")
         assert command(broker, "schemas", "list", "shop.orders-value") == "1\n"
+
+
+def test_demo_leaves_a_topic_of_the_user_alone(work: Path) -> None:
+    seed = seeded(work, {"shop.stock.txt": "mine"})
+    ended = ottla(work, "dev", "--demo", "--free-ports", "--seed", seed, "--data-dir", str(work / "data"))
+    assert ended.returncode == 1 and "topic shop.stock already has records" in ended.stderr, ended.stderr
+    with kept(work) as broker:
+        assert [it["topic"] for it in json.loads(command(broker, "topics", "--json"))] == ["shop.stock"]
+        assert "compact" not in command(broker, "configs", "get", "--topic", "shop.stock", "cleanup.policy")
 
 
 def test_demo_prints_links_and_commands_that_work(work: Path) -> None:

@@ -4,9 +4,10 @@
 //! * `storefront` produces the records.
 //! * `consumers` and `mailer` are the two consumer groups and the share group.
 //!
-//! Invariants: every topic has a retention, and none is created after startup, so disk usage is bounded. Topics and
-//! settings that exist are kept, so the demo continues in a kept directory. The shop uses ordinary connections, and
-//! retries silently after an error, because users inject faults and change its topics.
+//! Invariants: every topic has a retention, and none is created after startup, so disk usage is bounded. A topic with
+//! records keeps its settings, so the demo continues in a kept directory and deletes no record of the user.
+//! The shop uses ordinary connections, and retries silently after an error, because users inject faults and change its
+//! topics.
 
 mod consumers;
 mod mailer;
@@ -42,7 +43,12 @@ pub struct DemoShop {
 #[derive(Debug)]
 pub enum DemoError {
     Cluster(ClientError),
-    Schema { subject: String, failure: SchemaLoadFailure },
+    /// A topic has one of the shop's names, and records that are not the shop's.
+    ForeignTopic(&'static str),
+    Schema {
+        subject: String,
+        failure: SchemaLoadFailure,
+    },
 }
 
 impl DemoShop {
@@ -76,6 +82,11 @@ impl fmt::Display for DemoError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match self {
             DemoError::Cluster(error) => write!(f, "cannot set up the shop's topics: {error}"),
+            DemoError::ForeignTopic(topic) => write!(
+                f,
+                "topic {topic} already has records, and lacks the demo's retention settings, which would delete \
+                 them. Use another --data-dir or --seed, or delete the topic"
+            ),
             DemoError::Schema { subject, failure } => {
                 write!(f, "cannot register subject {subject}: {}", String::from(failure.clone()))
             }

@@ -1,13 +1,16 @@
 //! The topics, schemas and group settings of the demo shop.
 
 use std::collections::BTreeMap;
+use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
 use super::{DEAD_LETTERS, DemoError, EMAILS, LATER_EMAILS, ORDERS, PAYMENTS, QUEUE_GROUP, STOCK};
 use crate::records::{KeyOrValue, LoadedSchema, SchemaLoadFailure, SchemaLoader, id_in};
 use crate::remote_registry::{RemoteRegistry, SchemaDraft};
 use ottla_base::ids::PartitionIndex;
-use ottla_client::{ClientError, ConfigChange, ConfigResource, KafkaClient, TopicPlan};
+use ottla_client::{
+    ClientError, ConfigChange, ConfigResource, ConfigSource, KafkaClient, LATEST, PartitionName, TopicPlan, Visible,
+};
 use ottla_config::queues::DELAY_TARGET;
 
 type Settings = &'static [(&'static str, &'static str)];
@@ -58,20 +61,30 @@ const STOCK_SCHEMA: &str = r#"{"title": "Stock", "type": "object", "required": [
 const SCHEMAS: [(&str, &str, &str); 3] =
     [(ORDERS, "AVRO", ORDER_SCHEMA), (PAYMENTS, "PROTOBUF", PAYMENT_SCHEMA), (STOCK, "JSON", STOCK_SCHEMA)];
 
-/// Returns the partition count of each topic.
-pub(super) async fn create_topics(client: &KafkaClient) -> Result<BTreeMap<&'static str, PartitionIndex>, ClientError> {
+/// Returns the partition count of each topic. Changes nothing if one of the names belongs to a topic of the user.
+pub(super) async fn create_topics(client: &KafkaClient) -> Result<BTreeMap<&'static str, PartitionIndex>, DemoError> {
     let mut counts = BTreeMap::new();
+    let mut empty = Vec::new();
+    for (name, ..) in TOPICS {
+        let Some(topic) = client.topic(name).await? else { continue };
+        let partitions = Vec::from_iter(topic.partitions.iter().map(|it| PartitionName::new(name, it.partition_index)));
+        if is_unwritten(client, &partitions).await? {
+            empty.push(name);
+        } else if !has_demo_retention(client, name).await? {
+            return Err(DemoError::ForeignTopic(name));
+        }
+        counts.insert(name, partitions.len().try_into().unwrap_or(1));
+    }
     for (name, partitions, settings) in TOPICS {
         let settings = [RETENTION, settings].concat();
-        if let Some(topic) = client.topic(name).await? {
+        if empty.contains(&name) {
             add_missing_settings(client, &ConfigResource::Topic(name.to_owned()), &settings).await?;
-            counts.insert(name, topic.partitions.len().try_into().unwrap_or(partitions));
-            continue;
+        } else if let Entry::Vacant(count) = counts.entry(name) {
+            let settings = settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
+            let plan = TopicPlan { name: name.into(), partitions: Some(partitions), settings, ..TopicPlan::default() };
+            client.create_topic(&plan).await?;
+            count.insert(partitions);
         }
-        let settings = settings.into_iter().map(|(key, value)| (key.to_owned(), value.to_owned())).collect();
-        let plan = TopicPlan { name: name.to_owned(), partitions: Some(partitions), settings, ..TopicPlan::default() };
-        client.create_topic(&plan).await?;
-        counts.insert(name, partitions);
     }
     Ok(counts)
 }
@@ -104,6 +117,19 @@ async fn register(
 ) -> Result<Arc<LoadedSchema>, SchemaLoadFailure> {
     let registered = loader.registry()?.register(subject, draft).await?;
     loader.named(id_in(&registered)?, subject).await
+}
+
+async fn is_unwritten(client: &KafkaClient, partitions: &[PartitionName]) -> Result<bool, ClientError> {
+    let times = BTreeMap::from_iter(partitions.iter().map(|name| (name.clone(), LATEST)));
+    let ends = client.offsets_at(&times, Visible::Everything).await.into_values().collect::<Result<Vec<_>, _>>()?;
+    Ok(ends.iter().all(|end| *end == 0))
+}
+
+/// Recognizes a topic of an earlier run, even if the user has since changed one of its two limits.
+async fn has_demo_retention(client: &KafkaClient, topic: &str) -> Result<bool, ClientError> {
+    let configs = client.describe_configs(&ConfigResource::Topic(topic.to_owned())).await?.unwrap_or_default();
+    let mut values = configs.iter().map(|config| &config.effective).filter(|it| it.source == ConfigSource::Topic);
+    Ok(values.any(|it| RETENTION.iter().any(|(key, value)| it.name == *key && it.value.as_deref() == Some(*value))))
 }
 
 /// Keeps the values that the user has changed since an earlier run.
