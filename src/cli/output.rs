@@ -83,7 +83,7 @@ pub(super) fn print_warnings(warnings: &[ChangeWarning]) {
 pub(super) fn confirm_warnings(warnings: &[ChangeWarning], yes: bool) -> Result<(), String> {
     print_warnings(warnings);
     let is_interactive = io::stdin().is_terminal() && io::stderr().is_terminal();
-    let asks = is_interactive && warnings.iter().any(|warning| warning.kind.needs_confirmation());
+    let asks = is_interactive && warnings.iter().any(|warning| warning.needs_confirmation);
     confirm("Make this change anyway?", yes || !asks)
 }
 

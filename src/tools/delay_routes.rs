@@ -60,10 +60,11 @@ pub(crate) async fn delay_routes(
 }
 
 /// The delay topics that are among `topics` or deliver to one of them, with their targets, as far as the client may
-/// describe their settings.
+/// describe their settings. A few topics that `are_new` do not justify reading the settings of all others.
 pub(crate) async fn routes_involving(
     client: &KafkaClient,
     topics: &BTreeSet<String>,
+    are_new: bool,
 ) -> Result<BTreeMap<String, String>, ClientError> {
     if topics.is_empty() {
         return Ok(BTreeMap::new());
@@ -74,7 +75,7 @@ pub(crate) async fn routes_involving(
             candidates.extend(client.ask(Destination::Any, &DelaySourcesInquiry { target: topic.clone() }).await?);
         }
         candidates.extend(topics.iter().cloned());
-    } else {
+    } else if !are_new || topics.len() > SOURCE_REQUESTS_MAX {
         // A request for the other topics would be logged as denied.
         let mut all = client.describe_topics(None, true).await?;
         all.retain(|topic| topic.operations.contains(&Operation::DescribeConfigs));

@@ -12,8 +12,8 @@ use ottla_security::Secret;
 use ottla_security::web_access::WebAccess;
 
 /// The remedy wherever a command finds no registry.
-pub const ENABLE_REGISTRY: &str = "Ottla's built-in registry is disabled by default. To enable it, start the broker with \
-    `--override ottla.registry.listener=localhost:8081`, or use `ottla dev`";
+pub const ENABLE_REGISTRY: &str = "If you use Ottla's built-in registry, which is disabled by default, enable it by \
+    starting the broker with `--override ottla.registry.listener=localhost:8081`, or use `ottla dev`";
 
 const RESERVED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'_').remove(b'.');
 const SUBJECT_NOT_FOUND: u64 = 40401;

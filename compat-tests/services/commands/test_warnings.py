@@ -106,9 +106,13 @@ def test_warning_before_retention_deletes_records(cli: Commands) -> None:
     cli.warns("configs set --topic aged retention.bytes=1", "exceeds 1 B", "from 1 partition", "up to 4 of 4 records")
     cli.warns("configs set --topic aged cleanup.policy=compact", "compaction", "topic aged", "4 records")
     cli.is_quiet("configs set --topic aged retention.ms=1h retention.bytes=-1")
+    cli.is_quiet("configs set --topic aged min.compaction.lag.ms=30d delete.retention.ms=30d")
+    cli.warns("configs delete --topic aged min.compaction.lag.ms", "compaction", "topic aged", "4 records")
+    cli.warns("configs set --topic aged delete.retention.ms=2d", "tombstones older than 2 d", "up to 2 of 4 records")
     cli.warns("configs delete --topic aged cleanup.policy", "older than 1 h", "up to 3 of 4 records")
 
     cli.warns("topics create typo -c retention.ms=7", "topic typo will keep records for only 7 ms", "use 7d")
+    cli.warns("topics create zero -c retention.ms=0", "for only 0 ms", "use -1")
     cli.is_quiet("topics create typo -c retention.ms=7 --if-not-exists")
     assert "warning" not in cli.run("configs set --topic orders retention.ms=1 segment.ms=soon", code=1).stderr
 
@@ -190,6 +194,9 @@ def test_warning_about_dead_letter_topics(cli: Commands) -> None:
     assert said == "Completed updating config for group workers.\n"
     cli.is_quiet(f"topics alter dlq.jobs --config {ENABLE}=true")
     cli.is_quiet(naming("dlq.jobs"))
+    cli.warns("topics delete dlq.jobs --yes", "the dead-letter topic of group workers, will no longer exist")
+    cli.warns("topics create dlq.jobs", f"the dead-letter topic of group workers, lacks {ENABLE}=true")
+    cli.is_quiet(naming(""))
     cli.is_quiet(f"configs set --cluster {DEAD_LETTER_TOPIC}.prefix=jobs. "
                  "errors.deadletterqueue.auto.create.topics.enable=true")
     cli.is_quiet(naming("jobs.dlq"))
@@ -205,8 +212,12 @@ def test_warning_without_the_permission_for_the_preview(work: Path) -> None:
         site.allow("nobody", "ALTER_CONFIGS", "GROUP", "workers")
         limited.warns("configs set --topic orders retention.ms=1h", "topic orders", "could not be counted")
         assert admin.setting("orders", "retention.ms") == "3600000"
+        limited.warns("configs delete --topic orders retention.ms", "cannot check whether the brokers' default")
         code, screen = limited.on_terminal(f"configs set --group workers {DEAD_LETTER_TOPIC}=dlq.jobs", None)
         assert code == 0 and "cannot check topic dlq.jobs" in screen, screen
+        admin.fill("hidden", [1])
+        site.allow("nobody", "ALTER_CONFIGS", "CLUSTER")
+        limited.warns("configs set --cluster log.retention.ms=2h", "topics that you may not describe")
 
 
 def test_warning_about_an_ignored_decimal(cli: Commands) -> None:

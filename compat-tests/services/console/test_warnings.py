@@ -21,6 +21,9 @@ def test_warnings_about_a_delay_topic() -> None:
         tab.shows("has not been created yet", "Topic warned-mial, the target of delay topic warned-later, does not")
         tab.audit("topic-warning")
         assert _partitions("warned-later") == 0
+        tab.fill({"Additional settings": "ottla.delay.target=warned-mali"})
+        leave(tab, "Create anyway")
+        tab.shows("has not been created yet", "Topic warned-mali")
         leave(tab, "Create anyway")
         tab.shows("Created topic warned-later")
 

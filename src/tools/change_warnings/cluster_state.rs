@@ -16,7 +16,8 @@ use ottla_security::acl::Operation;
 pub(super) const DEAD_LETTERS_ENABLE: &str = "errors.deadletterqueue.group.enable";
 pub(super) const REMOTE_STORAGE: &str = "remote.storage.enable";
 pub(super) const DELETE_ON_DISABLE: &str = "remote.log.delete.on.disable";
-pub(super) const RETENTION_KEYS: [&str; 3] = ["retention.ms", "retention.bytes", "cleanup.policy"];
+pub(super) const RETENTION_KEYS: [&str; 5] =
+    ["retention.ms", "retention.bytes", "cleanup.policy", "min.compaction.lag.ms", "delete.retention.ms"];
 
 const TOPICS_PER_REQUEST: usize = 500;
 
@@ -169,6 +170,11 @@ impl Plan {
 }
 
 impl BrokerValues {
+    /// The broker values that a topic's settings reveal.
+    pub(super) fn of_topic(configs: &[ConfigDescription]) -> BrokerValues {
+        BrokerValues { id: None, values: configs.iter().flat_map(|config| config.synonyms.clone()).collect() }
+    }
+
     /// Empty without DescribeConfigs on the cluster.
     pub(super) async fn of_all(client: &KafkaClient) -> Vec<BrokerValues> {
         // A denied request would be logged as a security event.

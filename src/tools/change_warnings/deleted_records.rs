@@ -24,7 +24,9 @@ const DAY_MS: i64 = 86_400_000;
 pub(super) struct StricterLimits {
     pub ms: Option<i64>,
     pub bytes: Option<u64>,
+    /// Compaction is enabled, or applies to younger records.
     pub compacts: bool,
+    pub tombstone_ms: Option<i64>,
     /// Tiering is disabled, and the tiered data is deleted.
     pub drops_tier: bool,
 }
@@ -56,6 +58,7 @@ pub(super) async fn warnings(
     let starts = offsets(cluster, topics, |_| Some(EARLIEST)).await;
     let ends = offsets(cluster, topics, |_| Some(LATEST)).await;
     let unexpired = offsets(cluster, topics, |limits| Some(now_ms.saturating_sub(limits.ms?).max(0))).await;
+    let tombstones = offsets(cluster, topics, |limits| Some(now_ms.saturating_sub(limits.tombstone_ms?).max(0))).await;
     let local = offsets(cluster, topics, |limits| limits.drops_tier.then_some(EARLIEST_LOCAL)).await;
     let mut oversized = oversized_topics(&cluster.client, topics).await;
     let mut warnings = Vec::new();
@@ -88,7 +91,12 @@ pub(super) async fn warnings(
         effects.extend(limits.compacts.then(|| Effect {
             description: format!("compaction will delete all but the latest record of each key from topic {topic}"),
             count: count(&ends),
-            remedy: "To keep them, leave compact out of cleanup.policy".into(),
+            remedy: "To keep them, leave compact out of cleanup.policy, or use a longer min.compaction.lag.ms".into(),
+        }));
+        effects.extend(limits.tombstone_ms.map(|ms| Effect {
+            description: format!("tombstones older than {} will be deleted from topic {topic}", time_span(ms)),
+            count: count(&tombstones),
+            remedy: "To let slow consumers see them, use a longer delete.retention.ms".into(),
         }));
         effects.extend(limits.drops_tier.then(|| Effect {
             description: format!("the records of topic {topic} that are only in tiered storage will be deleted"),

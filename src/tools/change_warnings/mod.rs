@@ -51,6 +51,8 @@ pub struct ChangeWarning {
     pub problem: String,
     /// Sentences without the final full stop.
     pub remedy: String,
+    /// True if a command on a terminal should ask before it makes the change.
+    pub needs_confirmation: bool,
 }
 
 /// What a [`ChangeWarning`] is about, the most serious first.
@@ -83,14 +85,15 @@ pub fn change_warnings<'a>(client: &KafkaClient, changes: &'a [PlannedChange]) -
 
 impl ChangeWarning {
     fn new(kind: WarningKind, topic: &str, problem: String, remedy: impl Into<String>) -> ChangeWarning {
-        ChangeWarning { kind, topic: topic.to_owned(), records: None, problem, remedy: remedy.into() }
-    }
-}
-
-impl WarningKind {
-    /// True if an interactive user should confirm the change first.
-    pub fn needs_confirmation(self) -> bool {
-        self < WarningKind::Unchecked
+        let needs_confirmation = kind != WarningKind::ShortensRetention;
+        ChangeWarning {
+            kind,
+            topic: topic.to_owned(),
+            records: None,
+            problem,
+            remedy: remedy.into(),
+            needs_confirmation,
+        }
     }
 }
 

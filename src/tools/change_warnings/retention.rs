@@ -7,9 +7,12 @@ use super::cluster_state::{
 };
 use super::deleted_records::{self, StricterLimits, unit_hint};
 use super::{ChangeWarning, WarningKind};
+use ottla_client::migration::stored_topics;
 use ottla_client::{ConfigDescription, ConfigSource, KafkaClient};
 use ottla_config::topic_row;
+use ottla_security::acl::Operation;
 
+const RETENTION_MS: &str = "retention.ms";
 /// A shorter retention is more likely a number of days or hours than intended.
 const PLAUSIBLE_RETENTION_MS_MIN: i64 = 1000;
 
@@ -18,15 +21,19 @@ const PLAUSIBLE_RETENTION_MS_MIN: i64 = 1000;
 struct RetentionLimits {
     ms: Option<i64>,
     bytes: Option<i64>,
-    compacts: bool,
+    /// How long a compacted topic keeps replaced records, and tombstones.
+    compaction_lag_ms: Option<i64>,
+    tombstone_ms: Option<i64>,
 }
 
-/// The value that applies once a topic's override of `config` is removed, in the unit of the topic's setting.
-pub async fn inherited_value(client: &KafkaClient, config: &ConfigDescription) -> String {
-    let own = || BrokerValues { id: None, values: config.synonyms.clone() };
-    // The synonyms of retention.ms omit log.retention.hours and log.retention.minutes.
-    let brokers = if config.effective.name == "retention.ms" { BrokerValues::of_all(client).await } else { Vec::new() };
-    inherited(&config.effective.name, &brokers.into_iter().next().unwrap_or_else(own), &Plan::default())
+/// The value that applies once a topic's override of `config` is removed, in the unit of the topic's setting. `None`
+/// if that depends on broker settings that the client may not describe.
+pub async fn inherited_value(client: &KafkaClient, config: &ConfigDescription) -> Option<String> {
+    let key = &config.effective.name;
+    match inherited(key, &BrokerValues::of_topic(std::slice::from_ref(config)), &Plan::default()) {
+        None => inherited(key, BrokerValues::of_all(client).await.first()?, &Plan::default()),
+        known => known,
+    }
 }
 
 pub(super) async fn warnings(cluster: &mut ClusterState) -> Vec<ChangeWarning> {
@@ -42,13 +49,7 @@ pub(super) async fn warnings(cluster: &mut ClusterState) -> Vec<ChangeWarning> {
     let named = topics.clone();
     if RETENTION_KEYS.iter().any(|key| changes_default(&cluster.plan, key)) {
         inherits = true;
-        match cluster.client.metadata(None).await {
-            Ok(all) => topics.extend(all.topics.into_iter().filter_map(|topic| Some(topic.name?.to_string()))),
-            Err(error) => {
-                let problem = format!("cannot check which topics the new default deletes records from: {error}");
-                warnings.push(ChangeWarning::new(WarningKind::Unchecked, "", problem, "Check their retention"));
-            }
-        }
+        warnings.extend(add_all_topics(&cluster.client, &mut topics).await);
     }
     if inherits {
         cluster.load_brokers().await;
@@ -65,16 +66,51 @@ pub(super) async fn warnings(cluster: &mut ClusterState) -> Vec<ChangeWarning> {
         let remedy = "The check requires a reachable broker and the DescribeConfigs permission on the topic";
         warnings.push(ChangeWarning::new(WarningKind::Unchecked, topic, problem, remedy));
     }
+    warnings.extend(topics.iter().filter_map(|topic| unknown_default(cluster, topic)));
     warnings.extend(deleted_records::warnings(cluster, &stricter, &named).await);
     let implausible = implausible_retentions(cluster, &warnings);
     warnings.extend(implausible);
     warnings
 }
 
+/// Metadata omits the topics that the client may not describe, but a new default applies to them too.
+async fn add_all_topics(client: &KafkaClient, topics: &mut BTreeSet<String>) -> Option<ChangeWarning> {
+    if let Ok(all) = client.metadata(None).await {
+        topics.extend(all.topics.into_iter().filter_map(|topic| Some(topic.name?.to_string())));
+        if client.may_on_cluster(Operation::Describe).await == Ok(true)
+            && let Ok(stored) = stored_topics(client).await
+        {
+            topics.extend(stored);
+            return None;
+        }
+    }
+    let problem = "cannot check whether the new default deletes records from topics that you may not describe".into();
+    let remedy = "The check requires reachable brokers and the Describe permission on the cluster";
+    Some(ChangeWarning::new(WarningKind::Unchecked, "", problem, remedy))
+}
+
+/// A warning if the topic is going to inherit a retention time that the client may not read.
+fn unknown_default(cluster: &ClusterState, topic: &str) -> Option<ChangeWarning> {
+    let configs = cluster.settings.get(topic).filter(|_| cluster.brokers.is_empty())?;
+    let has_override =
+        configs.iter().any(|it| it.effective.name == RETENTION_MS && it.effective.source == ConfigSource::Topic);
+    let inherits_anew = match cluster.plan.topics.get(topic).and_then(|changes| changes.settings.get(RETENTION_MS)) {
+        Some(value) => value.is_none() && has_override,
+        None => !has_override && changes_default(&cluster.plan, RETENTION_MS),
+    };
+    if !inherits_anew || inherited(RETENTION_MS, &BrokerValues::of_topic(configs), &cluster.plan).is_some() {
+        return None;
+    }
+    let problem = format!("cannot check whether the brokers' default retention deletes records from topic {topic}");
+    let remedy = "Reading that default requires the DescribeConfigs permission on the cluster. To be safe, set \
+                  retention.ms on the topic instead";
+    Some(ChangeWarning::new(WarningKind::Unchecked, topic, problem, remedy))
+}
+
 /// The limits that become stricter on any broker. `None` if there is none, or the topic's settings are unknown.
 fn stricter_limits(cluster: &ClusterState, topic: &str) -> Option<StricterLimits> {
     let configs = cluster.settings.get(topic)?;
-    let own = [BrokerValues { id: None, values: configs.iter().flat_map(|it| it.synonyms.clone()).collect() }];
+    let own = [BrokerValues::of_topic(configs)];
     let brokers = if cluster.brokers.is_empty() { own.as_slice() } else { cluster.brokers.as_slice() };
     let unchanged = Plan::default();
     let drops_tier = is_true(cluster.current(topic, REMOTE_STORAGE))
@@ -88,7 +124,7 @@ fn stricter_limits(cluster: &ClusterState, topic: &str) -> Option<StricterLimits
                 match plan.topics.get(topic).and_then(|changes| changes.settings.get(key)) {
                     Some(Some(value)) => Some(value.clone()),
                     None if !follows_default => current.value.clone(),
-                    _ => Some(inherited(key, broker, plan)),
+                    _ => inherited(key, broker, plan).or_else(|| current.value.clone()),
                 }
             })
         };
@@ -111,9 +147,10 @@ fn implausible_retentions(cluster: &ClusterState, others: &[ChangeWarning]) -> V
     let defaults = defaults.filter_map(|changes| changes.get("log.retention.ms"));
     let defaults = defaults.map(|value| ("", "every topic without its own retention.ms".to_owned(), value));
     let warnings = topics.chain(defaults).filter_map(|(topic, subject, value)| {
-        let ms = value.as_ref()?.parse().ok().filter(|ms| (1..PLAUSIBLE_RETENTION_MS_MIN).contains(ms))?;
+        let ms = value.as_ref()?.parse().ok().filter(|ms| (0..PLAUSIBLE_RETENTION_MS_MIN).contains(ms))?;
         let problem = format!("{subject} will keep records for only {ms} ms");
-        Some(ChangeWarning::new(WarningKind::ImplausibleRetention, topic, problem, unit_hint(ms)))
+        let remedy = if ms == 0 { "To keep records without a time limit, use -1".to_owned() } else { unit_hint(ms) };
+        Some(ChangeWarning::new(WarningKind::ImplausibleRetention, topic, problem, remedy))
     });
     warnings.collect()
 }
@@ -123,21 +160,29 @@ fn changes_default(plan: &Plan, key: &str) -> bool {
     topic_row(key).is_some_and(|row| row.synonyms.iter().any(|(name, _)| plan.changes_broker_setting(name)))
 }
 
-fn inherited(key: &str, broker: &BrokerValues, plan: &Plan) -> String {
-    let Some(row) = topic_row(key) else { return String::new() };
+/// `None` if `broker` has only a topic's synonyms, which omit `log.retention.hours` and `log.retention.minutes`.
+fn inherited(key: &str, broker: &BrokerValues, plan: &Plan) -> Option<String> {
+    let row = topic_row(key)?;
     let of_broker = row.synonyms.iter().find_map(|(name, unit_ms)| match (broker.value(name, plan)?, *unit_ms) {
         (text, 1) => Some(text.to_owned()),
         (text, unit_ms) => Some(text.trim().parse::<i64>().ok()?.saturating_mul(unit_ms).max(-1).to_string()),
     });
-    of_broker.unwrap_or_else(|| row.default.unwrap_or_default().to_owned())
+    let is_complete = broker.id.is_some() || row.synonyms.len() <= 1;
+    of_broker.or_else(|| is_complete.then(|| row.default.unwrap_or_default().to_owned()))
 }
 
 impl RetentionLimits {
     fn of(value: impl Fn(&str) -> Option<String>) -> RetentionLimits {
         let policies = value("cleanup.policy").unwrap_or_default();
         let has = |policy: &str| policies.split(',').any(|it| it.trim() == policy);
-        let limit = |key: &str| value(key)?.trim().parse::<i64>().ok().filter(|limit| *limit >= 0 && has("delete"));
-        RetentionLimits { ms: limit("retention.ms"), bytes: limit("retention.bytes"), compacts: has("compact") }
+        let limit =
+            |key: &str, policy: &str| value(key)?.trim().parse::<i64>().ok().filter(|limit| *limit >= 0 && has(policy));
+        RetentionLimits {
+            ms: limit(RETENTION_MS, "delete"),
+            bytes: limit("retention.bytes", "delete"),
+            compaction_lag_ms: limit("min.compaction.lag.ms", "compact"),
+            tombstone_ms: limit("delete.retention.ms", "compact"),
+        }
     }
 
     fn stricter_than(self, before: RetentionLimits) -> StricterLimits {
@@ -145,7 +190,8 @@ impl RetentionLimits {
         StricterLimits {
             ms: lower(self.ms, before.ms),
             bytes: lower(self.bytes, before.bytes).map(i64::unsigned_abs),
-            compacts: self.compacts && !before.compacts,
+            compacts: lower(self.compaction_lag_ms, before.compaction_lag_ms).is_some(),
+            tombstone_ms: before.tombstone_ms.and(lower(self.tombstone_ms, before.tombstone_ms)),
             drops_tier: false,
         }
     }
@@ -162,7 +208,8 @@ mod tests {
         RetentionLimits::of(|key| match key {
             "cleanup.policy" => Some(policy.to_owned()),
             "retention.ms" => Some(ms.to_owned()),
-            _ => Some("-1".to_owned()),
+            "retention.bytes" => Some("-1".to_owned()),
+            _ => Some("0".to_owned()),
         })
     }
 
@@ -191,7 +238,7 @@ mod tests {
             let mut plan = Plan::default();
             let change = ConfigChange { name: "log.retention.ms".into(), value: text.map(str::to_owned) };
             plan.add(&PlannedChange::AlterConfigs(resource, vec![change]));
-            inherited("retention.ms", &broker, &plan)
+            inherited("retention.ms", &broker, &plan).unwrap()
         };
         assert_eq!(after(ConfigResource::BrokerDefaults, None), "7200000");
         assert_eq!(after(ConfigResource::BrokerDefaults, Some("5")), "5");

@@ -10,8 +10,10 @@ use super::{ChangeWarning, WarningKind};
 use crate::delay_routes::routes_involving;
 use ottla_base::phrases::{counted, shell_word};
 use ottla_client::facts::delay_overview;
+use ottla_client::{ClientError, ConfigResource, KafkaClient};
 use ottla_config::broker_row;
 use ottla_config::queues::DELAY_TARGET;
+use ottla_security::acl::Operation;
 
 const DEAD_LETTER_TOPIC: &str = "errors.deadletterqueue.topic.name";
 const PREFIX: &str = "errors.deadletterqueue.topic.name.prefix";
@@ -20,15 +22,19 @@ const AUTO_CREATE: &str = "errors.deadletterqueue.auto.create.topics.enable";
 pub(super) async fn delay_warnings(cluster: &mut ClusterState) -> Vec<ChangeWarning> {
     let resized = cluster.plan.topics.iter().filter(|(_, changes)| changes_partitions(changes));
     let resized = BTreeSet::from_iter(resized.map(|(topic, _)| topic.clone()));
-    let mut routes = routes_involving(&cluster.client, &resized).await.unwrap_or_default();
+    let only_creates = resized.iter().all(|topic| cluster.plan.topics[topic].is_created);
     let mut warnings = Vec::new();
+    let mut routes = routes_involving(&cluster.client, &resized, only_creates).await.unwrap_or_else(|error| {
+        warnings.extend(failed_lookup("delay topics", &error));
+        BTreeMap::new()
+    });
     for (source, changes) in &cluster.plan.topics {
         match changes.settings.get(DELAY_TARGET) {
             _ if changes.is_deleted => drop(routes.remove(source)),
             Some(Some(target)) if !target.is_empty() => drop(routes.insert(source.clone(), target.clone())),
             Some(_) if !changes.is_created => {
                 routes.remove(source);
-                warnings.extend(undelivered_records(cluster, source).await);
+                warnings.extend(undelivered_records(&cluster.client, source).await);
             }
             _ => {}
         }
@@ -44,18 +50,23 @@ pub(super) async fn delay_warnings(cluster: &mut ClusterState) -> Vec<ChangeWarn
 }
 
 pub(super) async fn dead_letter_warnings(cluster: &mut ClusterState) -> Vec<ChangeWarning> {
-    let may_stop_serving = |changes: &TopicChanges| {
-        let disables = changes.settings.get(DEAD_LETTERS_ENABLE).is_some_and(|value| !is_true(value.as_deref()));
-        changes.is_deleted || disables
+    let may_not_serve = |changes: &TopicChanges| match changes.settings.get(DEAD_LETTERS_ENABLE) {
+        Some(value) => changes.is_deleted || !is_true(value.as_deref()),
+        None => changes.is_deleted || changes.is_created,
     };
+    let suspects = cluster.plan.topics.iter().filter(|(_, changes)| may_not_serve(changes));
+    let suspects = BTreeSet::from_iter(suspects.map(|(topic, _)| topic.clone()));
     let changes_all = cluster.plan.changes_broker_setting(PREFIX) || cluster.plan.changes_broker_setting(AUTO_CREATE);
+    let mut warnings = Vec::new();
     let mut topics_of_groups = BTreeMap::new();
-    if changes_all || cluster.plan.topics.values().any(may_stop_serving) {
-        for (topic, groups) in cluster.client.dead_letter_topics().await.unwrap_or_default() {
-            if changes_all || cluster.plan.topics.get(&topic).is_some_and(may_stop_serving) {
-                topics_of_groups.extend(groups.into_iter().map(|group| (group, topic.clone())));
-            }
+    if changes_all || !suspects.is_empty() {
+        let usual_prefix = broker_row(PREFIX).and_then(|row| row.default).unwrap_or_default();
+        let is_likely = changes_all || suspects.iter().any(|topic| topic.starts_with(usual_prefix));
+        match dead_letter_topics(&cluster.client, is_likely).await {
+            Ok(named) => topics_of_groups = named,
+            Err(error) => warnings.extend(failed_lookup("groups", &error)),
         }
+        topics_of_groups.retain(|_, topic| changes_all || suspects.contains(&*topic));
     }
     for (group, changes) in &cluster.plan.groups {
         match changes.get(DEAD_LETTER_TOPIC) {
@@ -65,13 +76,15 @@ pub(super) async fn dead_letter_warnings(cluster: &mut ClusterState) -> Vec<Chan
         }
     }
     if topics_of_groups.is_empty() {
-        return Vec::new();
+        return warnings;
     }
     let topics = BTreeSet::from_iter(topics_of_groups.values().cloned());
     cluster.load_brokers().await;
     cluster.load_partitions(&topics).await;
     cluster.load_settings(&topics).await;
-    topics_of_groups.iter().filter_map(|(group, topic)| check_dead_letter_topic(cluster, group, topic)).collect()
+    warnings
+        .extend(topics_of_groups.iter().filter_map(|(group, topic)| check_dead_letter_topic(cluster, group, topic)));
+    warnings
 }
 
 fn check_route(cluster: &ClusterState, source: &str, target: &str) -> Option<ChangeWarning> {
@@ -147,15 +160,54 @@ fn check_dead_letter_topic(cluster: &ClusterState, group: &str, topic: &str) -> 
 }
 
 /// Without a target, the waiting records of a delay topic are subject to retention.
-async fn undelivered_records(cluster: &ClusterState, topic: &str) -> Option<ChangeWarning> {
-    let waiting = delay_overview(&cluster.client, topic, 0).await.ok()??.waiting.filter(|count| *count > 0)?;
+async fn undelivered_records(client: &KafkaClient, topic: &str) -> Option<ChangeWarning> {
+    let partitions = client.topic(topic).await.ok().flatten().map_or(0, |found| found.partitions.len());
+    let waiting = match delay_overview(client, topic, partitions).await {
+        Ok(overview) => overview?.waiting,
+        Err(error) if error.lacks_facts() => return None,
+        Err(_) => None,
+    };
+    let amount = match waiting {
+        Some(..=0) => return None,
+        Some(count) => format!("has {}", counted(count, "undelivered record")),
+        None => "may have undelivered records".to_owned(),
+    };
     let problem = format!(
-        "topic {topic} has {}. Retention can now delete such records, unless retention.ms and retention.bytes are -1",
-        counted(waiting, "undelivered record")
+        "topic {topic} {amount}. Retention can now delete such records, unless retention.ms and retention.bytes are -1"
     );
     let remedy = "To pause a delivery instead of ending it, use `ottla topics pause-delivery`";
     let warning = ChangeWarning::new(WarningKind::DeletesRecords, topic, problem, remedy);
-    Some(ChangeWarning { records: Some(waiting.unsigned_abs()), ..warning })
+    Some(ChangeWarning { records: waiting.map(i64::unsigned_abs), ..warning })
+}
+
+/// The dead-letter topic of each group. Without the permission to list the groups that have settings, all groups must
+/// be listed, which is done only if a match `is_likely`, and misses the groups that no member has joined yet.
+async fn dead_letter_topics(client: &KafkaClient, is_likely: bool) -> Result<BTreeMap<String, String>, ClientError> {
+    let mut topics = BTreeMap::new();
+    if client.may_on_cluster(Operation::DescribeConfigs).await? {
+        let names = client.list_config_resources(&ConfigResource::Group(String::new())).await?;
+        let groups = Vec::from_iter(names.into_iter().map(ConfigResource::Group));
+        let described = client.describe_many_configs(&groups).await?;
+        for (group, configs) in groups.iter().zip(described) {
+            let setting = configs.unwrap_or_default().into_iter().find(|it| it.effective.name == DEAD_LETTER_TOPIC);
+            let topic = setting.and_then(|it| it.effective.value).filter(|topic| !topic.is_empty());
+            topics.extend(topic.map(|topic| (group.name(), topic)));
+        }
+    } else if is_likely {
+        for (topic, groups) in client.dead_letter_topics().await? {
+            topics.extend(groups.into_iter().map(|group| (group, topic.clone())));
+        }
+    }
+    Ok(topics)
+}
+
+/// `None` for a broker that lacks the request, because it then lacks the feature too.
+fn failed_lookup(what: &str, error: &ClientError) -> Option<ChangeWarning> {
+    if error.lacks_facts() || matches!(error, ClientError::NoCommonVersion { .. }) {
+        return None;
+    }
+    let problem = format!("cannot check which {what} depend on the changed topics: {error}");
+    Some(unchecked_reference("", problem, "Run `ottla status` afterwards"))
 }
 
 /// The partition count after the changes; 0 if the topic will not exist, and `None` if that is unknown.
@@ -174,5 +226,10 @@ fn changes_partitions(changes: &TopicChanges) -> bool {
 
 fn unchecked(topic: &str, role: &str) -> ChangeWarning {
     let remedy = "The check requires the Describe and DescribeConfigs permissions on that topic";
-    ChangeWarning::new(WarningKind::Unchecked, topic, format!("cannot check topic {topic}, {role}"), remedy)
+    unchecked_reference(topic, format!("cannot check topic {topic}, {role}"), remedy)
+}
+
+/// No stored record is at risk, so a user who lacks a permission is not asked every time.
+fn unchecked_reference(topic: &str, problem: String, remedy: &str) -> ChangeWarning {
+    ChangeWarning { needs_confirmation: false, ..ChangeWarning::new(WarningKind::Unchecked, topic, problem, remedy) }
 }

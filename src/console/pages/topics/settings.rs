@@ -12,6 +12,7 @@ use crate::kit::{ConsolePage, Listing, MenuEntry, PageAnswer, PageFailure, PageO
 use ottla_base::ids::BrokerId;
 use ottla_base::phrases::counted;
 use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, TopicDescription};
+use ottla_config::queues::DELAY_TARGET;
 use ottla_config::{Honoured, SettingRow, broker_row, topic_row};
 use ottla_security::acl::Operation;
 use ottla_tools::change_warnings::{ChangeWarning, PlannedChange, inherited_value};
@@ -87,7 +88,7 @@ pub(super) async fn change(visit: Visit) -> PageOutcome {
     if !warnings.is_empty() {
         let new = match value {
             Some(value) => value,
-            None => Box::pin(inherited_value(&client, &config)).await,
+            None => Box::pin(inherited_value(&client, &config)).await.unwrap_or_else(|| "unknown".to_owned()),
         };
         return preview(&visit, &topic.name, &config, &new, &warnings).show();
     }
@@ -190,7 +191,7 @@ fn preview(
         }
     };
     let changed = ConfigValue { value: Some(new.to_owned()), ..current.clone() };
-    let (title, action) = match shortens_retention(warnings) {
+    let (title, action) = match shortens_retention(warnings) && current.name != DELAY_TARGET {
         true => ("This change shortens retention and has not been saved yet", "Shorten retention"),
         false => ("This change has not been saved yet", "Save anyway"),
     };

@@ -1,5 +1,7 @@
 //! The warnings that a form shows before it saves a change. The CLI prints the same ones.
 
+use std::hash::{DefaultHasher, Hash, Hasher};
+
 use maud::{Markup, html};
 
 use crate::kit::Visit;
@@ -12,13 +14,15 @@ const SHOWN_MAX: usize = 20;
 
 /// The warnings about a change that the user has yet to confirm.
 ///
-/// A form sends the field of [`preview_field`] to request them, and the field of [`confirm_button`] once it has shown
-/// them. A request without the first is a confirmation too, so scripts that post forms are not affected.
+/// A form sends the field of [`preview_field`] to request them. A request without it is a confirmation, so scripts
+/// that post forms are not affected. [`confirm_button`] confirms only the warnings that the page showed, because the
+/// form can still be edited.
 pub(super) async fn unconfirmed(visit: &Visit, change: PlannedChange) -> Vec<ChangeWarning> {
-    if !visit.flag("preview") || visit.flag("confirmed") {
+    if !visit.flag("preview") {
         return Vec::new();
     }
-    change_warnings(&visit.client(), &[change]).await
+    let warnings = change_warnings(&visit.client(), &[change]).await;
+    if visit.text("confirmed") == digest(&warnings) { Vec::new() } else { warnings }
 }
 
 pub(super) fn preview_field() -> Markup {
@@ -27,7 +31,7 @@ pub(super) fn preview_field() -> Markup {
 
 /// Nothing without warnings.
 pub(super) fn confirm_button(warnings: &[ChangeWarning], label: &str) -> Markup {
-    html! { @if !warnings.is_empty() { button.danger name="confirmed" value="true" { (label) } } }
+    html! { @if !warnings.is_empty() { button.danger name="confirmed" value=(digest(warnings)) { (label) } } }
 }
 
 pub(super) fn shortens_retention(warnings: &[ChangeWarning]) -> bool {
@@ -44,6 +48,12 @@ pub(super) fn warnings_banner(title: &str, warnings: &[ChangeWarning]) -> Markup
         }
     };
     html! { @if !warnings.is_empty() { (banner(Tone::Warn, title, details)) } }
+}
+
+fn digest(warnings: &[ChangeWarning]) -> String {
+    let mut hasher = DefaultHasher::new();
+    warnings.iter().for_each(|warning| warning.problem.hash(&mut hasher));
+    format!("{:x}", hasher.finish())
 }
 
 fn sentences(warning: &ChangeWarning) -> String {
