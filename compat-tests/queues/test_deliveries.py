@@ -2,6 +2,7 @@
 
 import json
 import shlex
+import time
 from collections.abc import Iterator
 from contextlib import closing, contextmanager
 from pathlib import Path
@@ -13,6 +14,7 @@ from confluent_kafka.admin import NewTopic
 
 from harness import admin_requests
 from harness.gauges import metrics
+from harness.site_groups import append
 from harness.waiting import LIMIT_S, until
 from harness.web import Site
 
@@ -101,6 +103,20 @@ def test_redeliveries_are_counted(site: Site) -> None:
         finish(consumer, 1, AcknowledgeType.ACCEPT)
         assert "2 repeated delivery attempts" in site.ottla("groups", "describe", "workers")
         assert json.loads(site.ottla("groups", "--json"))["groups"][0]["problem"] is None
+
+
+def test_one_waiting_job_among_finished_ones_is_no_stall(site: Site) -> None:
+    """An old job holds the start offset, while later jobs finish."""
+    with worker(site, 0, "ottla.share.backoff.ms=300000") as consumer:
+        append(site, "jobs", 1, 1, int(time.time() * 1000) - 600_000)
+        finish(consumer, 1, AcknowledgeType.RELEASE)
+
+        def trend() -> str:
+            submit(site, 1)
+            finish(consumer, 1, AcknowledgeType.ACCEPT)
+            return str(described(site)["lag"]["trend"])
+
+        assert until("a trend", trend, lambda it: it != "unknown") != "stalled"
 
 
 def test_a_record_limit_splits_batches(site: Site) -> None:

@@ -57,7 +57,7 @@ def workers(site: Site, language: str, count: int, job_ms: int = 500) -> Iterato
             stack.callback(process.kill)
         until("the group", lambda: "workers" in site.ottla("groups"))
         until("the assignments", lambda: [it["assignment"] for it in described(site)["assignments"]],
-              lambda assignments: assignments == ["jobs:0"] * count)
+              lambda assignments: len(assignments) == count and all(assignments))
         yield lambda: [log.read_text().splitlines() for log in logs]
 
 
@@ -97,3 +97,16 @@ def test_work_that_outlasts_the_lock_runs_once(site: Site, language: str, jobs: 
     run(site, SETUP)
     site.ottla("configs", "set", "--group", "workers", "share.record.lock.duration.ms=15000")
     assert_each_job_runs_once(site, language, jobs, job_ms)
+
+
+@pytest.mark.parametrize("language", LANGUAGES)
+def test_a_worker_holds_one_job_across_three_brokers(work: Path, language: str) -> None:
+    """A job that a worker acquired from another broker in advance would lose its lock."""
+    with Site(work, nodes=3, settings={"group.share.min.record.lock.duration.ms": "1000"}) as site:
+        run(site, SETUP.replace("--partitions 1", "--partitions 3").replace("=60000", "=7000"))
+        for partition in range(3):
+            run(site, f"echo {partition} | ottla produce jobs --partition {partition}")
+        with workers(site, language, 1, 4000) as output:
+            until("every job is acknowledged", lambda: len(output()[0]) >= 3 and described(site)["lag"]["offsets"] == 0)
+        assert sorted(output()[0]) == ["done: 0", "done: 1", "done: 2"]
+        assert described(site)["retries"]["expired_locks"] == 0

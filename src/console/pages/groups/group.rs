@@ -96,7 +96,10 @@ fn figures(report: &GroupReport, now_ms: WallMillis) -> Markup {
             (stat("Time lag", shown(lag.time_ms.map(time_span)), "age of the oldest unread record"))
             @let limit = if lag.deletion_ms.is_some() { setting } else { "no expiry detected" };
             (stat("Unread records expire in", shown(lag.deletion_ms.map(time_span)), limit))
-            @if let Some(retries) = &report.retries {
+            (stat("Members", grouped(*members as u64), counted(*recent_rebalances, "rebalance") + " in the last hour"))
+        }
+        @if let Some(retries) = &report.retries {
+            div.stats {
                 (stat("Waiting", grouped(retries.waiting), "records in back-off"))
                 (stat("Discarded", grouped(retries.discarded), "records, since the brokers started"))
                 @let count = |count: i64| shown((retries.is_complete || count > 0).then(|| grouped(count)));
@@ -104,7 +107,6 @@ fn figures(report: &GroupReport, now_ms: WallMillis) -> Markup {
                 (stat("Redeliveries", count(retries.redeliveries), "since the brokers started"))
                 (stat("Failed dead letters", count(retries.failed_dead_letters), "since the brokers started"))
             }
-            (stat("Members", grouped(*members as u64), counted(*recent_rebalances, "rebalance") + " in the last hour"))
         }
     }
 }
