@@ -44,6 +44,8 @@ const PARTITIONS_SHOWN_MAX: usize = 20_000;
 /// The groups and offsets that are measured at a time, in whole shards. Each takes about 500 bytes meanwhile.
 const BATCH_ENTRIES: usize = 25_000;
 const SHARE_PACES_MAX: usize = 100_000;
+/// Long enough for a scrape every minute. After a longer gap, the pace would be overestimated too much.
+const SHARE_PACE_KEPT_MS: i64 = 90_000;
 
 /// True for the names of groups or topics that an answer may show.
 pub type NameFilter<'a> = &'a (dyn Fn(&str) -> bool + Send + Sync);
@@ -252,7 +254,7 @@ impl GroupLags {
         };
         let mut groups: Vec<MeasuredGroup> = all.into_iter().map(visible).collect();
         let now = self.env.wall_ms();
-        self.share_paces.lock().retain(|_, pace| (0..OffsetPace::WINDOW_MS).contains(&(now - pace.sampled_ms())));
+        self.share_paces.lock().retain(|_, pace| (0..SHARE_PACE_KEPT_MS).contains(&(now - pace.sampled_ms())));
         let shares = groups.iter_mut().filter(|group| !group.standing.shared.is_empty());
         if !waits.are_shares_late {
             let shares: Vec<_> = shares.map(|group| self.add_share_offsets(group)).collect();
