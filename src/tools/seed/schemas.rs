@@ -2,12 +2,14 @@
 //!
 //! Invariant: only `ottla dev` ever deletes a subject, and only if the subject's topic does not exist yet.
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 
 use super::change::{Action, PlanSummary};
 use super::files::{Seed, SeedSchema};
 use super::target::{ApplyError, ApplyMode, ApplyTarget};
-use crate::records::SchemaLoader;
+use crate::records::json_text::any_at;
+use crate::records::{SchemaLoader, field_path};
 use crate::remote_registry::RemoteFailure;
 use ottla_base::phrases::grouped;
 use ottla_schemas::{ComparisonPolicy, ParsedSchema, Referenced, SchemaType, Strictness, WorkBudget};
@@ -183,7 +185,19 @@ pub(super) fn parse(seed: &Seed, schema: &SeedSchema, strictness: Strictness) ->
     }
     referenced.reverse();
     let budget = &mut WorkBudget::new(WorkBudget::STEPS_DEFAULT);
-    ParsedSchema::parse(schema_type(schema), &schema.draft.text, &referenced, strictness, budget).map_err(|why| why.0)
+    let text = &schema.draft.text;
+    ParsedSchema::parse(schema_type(schema), text, &referenced, strictness, budget).map_err(|why| {
+        line_of_pointer(text, &why.0).map_or_else(|| why.0.clone(), |line| format!("line {line}: {why}"))
+    })
+}
+
+/// The line in `text` of the JSON pointer with which a JSON Schema error begins, such as `#/properties/id: `.
+fn line_of_pointer(text: &str, error: &str) -> Option<usize> {
+    let (pointer, _) = error.strip_prefix('#')?.split_once(": ")?;
+    let path = if pointer.is_empty() { Vec::new() } else { field_path(pointer)? };
+    let start = OnceCell::new();
+    any_at(text, &path, &|value| start.set(value.as_ptr().addr() - text.as_ptr().addr()).is_ok());
+    Some(1 + text.get(..start.into_inner()?)?.matches('\n').count())
 }
 
 pub(super) fn schema_type(schema: &SeedSchema) -> SchemaType {
@@ -208,4 +222,16 @@ fn level<'a>(seed: &'a Seed, subject: &str) -> Option<&'a str> {
 
 fn cannot_register(SeedSchema { file, subject, .. }: &SeedSchema, why: &str) -> String {
     format!("{}: cannot register subject {subject}: {why}", file.display())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_json_schema_error_gets_the_line_of_its_pointer() {
+        let text = "\n{\n  \"properties\": {\n    \"id\": {\"type\": \"INT\"}\n  }\n}";
+        let errors = ["#: wrong", "#/properties/id: unknown type", "#/missing: wrong", "invalid JSON at line 1: wrong"];
+        assert_eq!(errors.map(|error| line_of_pointer(text, error)), [Some(2), Some(4), None, None]);
+    }
 }
