@@ -32,8 +32,9 @@ EVIDENCE = [
     "kafka_server_sharegroupmetrics_deadletterqueuerecordcount_total{JOB} > 0",
     "count(ottla_backup_last_success_timestamp_seconds{JOB}) == 3",
 ]
-# The stuck partition falls behind in time, too.
-CONSEQUENCES = {("OttlaConsumerTimeLag", "shipping")}
+# The stuck partition falls behind in time, too. So does the queue whose only worker hangs and loses its locks.
+CONSEQUENCES = {("OttlaConsumerTimeLag", "shipping"), ("OttlaConsumerTimeLag", "encoders"),
+                ("OttlaConsumerStalled", "encoders")}
 
 
 def test_incidents(work: Path, is_full: bool, report: Report) -> None:
