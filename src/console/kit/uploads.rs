@@ -11,9 +11,9 @@ const FILES_PER_OWNER_MAX: usize = 8;
 
 /// The files, the oldest first. The caller limits their size.
 #[derive(Default)]
-pub(crate) struct Uploads(Mutex<Vec<Upload>>);
+pub(crate) struct Uploads(Mutex<Vec<UploadedFile>>);
 
-struct Upload {
+struct UploadedFile {
     owner: Arc<str>,
     id: String,
     text: Arc<str>,
@@ -28,7 +28,7 @@ impl Uploads {
         } else if files.len() >= FILES_MAX {
             files.remove(0);
         }
-        files.push(Upload { owner: Arc::clone(owner), id: id.to_owned(), text });
+        files.push(UploadedFile { owner: Arc::clone(owner), id: id.to_owned(), text });
     }
 
     pub(crate) fn find(&self, owner: &Arc<str>, id: &str) -> Option<Arc<str>> {

@@ -14,9 +14,9 @@ pub fn ignored_decimals(text: &str) -> Vec<String> {
     let has_decimal = text.as_bytes().windows(7).any(|word| word.eq_ignore_ascii_case(b"decimal"));
     let Some(root) = has_decimal.then(|| Json::parse_commented(text).ok()).flatten() else { return Vec::new() };
     let mut warnings = Vec::new();
-    let mut pending = vec![Place { json: &root, record: "", field: None, is_field: false }];
+    let mut pending = vec![SchemaNode { json: &root, record: "", field: None, is_field: false }];
     while let Some(place) = pending.pop().filter(|_| warnings.len() < WARNINGS_MAX) {
-        let Place { json, record, field, is_field } = place;
+        let SchemaNode { json, record, field, is_field } = place;
         if let Some(fault) = fault(json, is_field) {
             let owner = match field {
                 Some(field) => format!("field {}.{}", clipped(record), clipped(field)),
@@ -26,21 +26,26 @@ pub fn ignored_decimals(text: &str) -> Vec<String> {
                 .push(format!("the decimal type of {owner} is ignored, so values are not stored as numbers: {fault}"));
         }
         if is_field {
-            pending.extend(json.get("type").map(|json| Place { json, is_field: false, ..place }));
+            pending.extend(json.get("type").map(|json| SchemaNode { json, is_field: false, ..place }));
             continue;
         }
         let branches = json.as_array().unwrap_or_default().iter().chain(json.get("items")).chain(json.get("values"));
-        pending.extend(branches.rev().map(|json| Place { json, ..place }));
+        pending.extend(branches.rev().map(|json| SchemaNode { json, ..place }));
         let record = name_of(json).unwrap_or(record);
         let fields = json.get("fields").and_then(Json::as_array).unwrap_or_default();
-        pending.extend(fields.iter().rev().map(|json| Place { json, record, field: name_of(json), is_field: true }));
+        pending.extend(fields.iter().rev().map(|json| SchemaNode {
+            json,
+            record,
+            field: name_of(json),
+            is_field: true,
+        }));
     }
     warnings
 }
 
 /// A type or a field, and the field that it belongs to.
 #[derive(Clone, Copy)]
-struct Place<'a> {
+struct SchemaNode<'a> {
     json: &'a Json,
     record: &'a str,
     field: Option<&'a str>,

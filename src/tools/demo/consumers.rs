@@ -10,7 +10,7 @@ use kafka_protocol::messages::LeaveGroupRequest;
 use kafka_protocol::messages::leave_group_request::MemberIdentity;
 use tokio::sync::Semaphore;
 
-use super::ORDERS;
+use super::names::ORDERS;
 use ottla_base::env::Env;
 use ottla_client::{
     ClientError, CoordinatorType, Destination, GroupConsumer, GroupConsumerSettings, KafkaClient, ResetPolicy,

@@ -11,7 +11,7 @@ use kafka_protocol::messages::share_fetch_request::{AcknowledgementBatch, FetchP
 use kafka_protocol::messages::share_fetch_response::PartitionData;
 use kafka_protocol::messages::{ShareFetchRequest, ShareGroupHeartbeatRequest};
 
-use super::{EMAILS, QUEUE_GROUP};
+use super::names::{EMAILS, QUEUE_GROUP};
 use ottla_client::{ClientError, CoordinatorType, Destination, KafkaClient, Refusal, text};
 use ottla_records::batch::batches;
 

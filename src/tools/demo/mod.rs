@@ -10,45 +10,27 @@
 //! topics.
 
 mod consumers;
+mod error;
 mod mailer;
+mod names;
 mod setup;
 mod storefront;
 
-use std::fmt;
 use std::sync::Arc;
 
-use crate::records::SchemaLoadFailure;
 use crate::remote_registry::RemoteRegistry;
 use consumers::Pace;
+use names::BILLING_GROUP;
 use ottla_base::env::Env;
-use ottla_client::{Address, ClientError, Connector, KafkaClient};
+use ottla_client::{Address, Connector, KafkaClient};
 use storefront::Storefront;
 
-pub const ORDERS: &str = "shop.orders";
-pub const DEAD_LETTERS: &str = "dlq.shop.emails";
-pub const LAGGING_GROUP: &str = "shop-analytics";
-pub const QUEUE_GROUP: &str = "shop-mailers";
-const PAYMENTS: &str = "shop.payments";
-const STOCK: &str = "shop.stock";
-const EMAILS: &str = "shop.emails";
-const LATER_EMAILS: &str = "shop.emails.later";
-const BILLING_GROUP: &str = "shop-billing";
+pub use error::DemoError;
+pub use names::{DEAD_LETTERS, LAGGING_GROUP, ORDERS, QUEUE_GROUP};
 
 /// A shop whose topics exist and have records.
 pub struct DemoShop {
     storefront: Storefront,
-}
-
-/// Why the shop could not be set up.
-#[derive(Debug)]
-pub enum DemoError {
-    Cluster(ClientError),
-    /// A topic has one of the shop's names, and records that are not the shop's.
-    ForeignTopic(&'static str),
-    Schema {
-        subject: String,
-        failure: SchemaLoadFailure,
-    },
 }
 
 impl DemoShop {
@@ -69,27 +51,5 @@ impl DemoShop {
         env.spawn(consumers::run(BILLING_GROUP, Pace::KeepsUp, client(BILLING_GROUP), client(BILLING_GROUP)));
         env.spawn(consumers::run(LAGGING_GROUP, Pace::Lags, client(LAGGING_GROUP), client(LAGGING_GROUP)));
         env.spawn(mailer::run(client(QUEUE_GROUP)));
-    }
-}
-
-impl From<ClientError> for DemoError {
-    fn from(error: ClientError) -> DemoError {
-        DemoError::Cluster(error)
-    }
-}
-
-impl fmt::Display for DemoError {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            DemoError::Cluster(error) => write!(f, "cannot set up the shop's topics: {error}"),
-            DemoError::ForeignTopic(topic) => write!(
-                f,
-                "topic {topic} already has records, and lacks the demo's retention settings, which would delete \
-                 them. Use another --data-dir or --seed, or delete the topic"
-            ),
-            DemoError::Schema { subject, failure } => {
-                write!(f, "cannot register subject {subject}: {}", String::from(failure.clone()))
-            }
-        }
     }
 }

@@ -4,7 +4,8 @@ use std::collections::BTreeMap;
 use std::collections::btree_map::Entry;
 use std::sync::Arc;
 
-use super::{DEAD_LETTERS, DemoError, EMAILS, LATER_EMAILS, ORDERS, PAYMENTS, QUEUE_GROUP, STOCK};
+use super::error::DemoError;
+use super::names::{DEAD_LETTERS, EMAILS, LATER_EMAILS, ORDERS, PAYMENTS, QUEUE_GROUP, STOCK};
 use crate::records::{KeyOrValue, LoadedSchema, SchemaLoadFailure, SchemaLoader, id_in};
 use crate::remote_registry::{RemoteRegistry, SchemaDraft};
 use ottla_base::ids::PartitionIndex;
@@ -13,13 +14,13 @@ use ottla_client::{
 };
 use ottla_config::queues::DELAY_TARGET;
 
-type Settings = &'static [(&'static str, &'static str)];
+type DemoSettings = &'static [(&'static str, &'static str)];
 
 /// One hour, and 16 MiB for each partition.
-const RETENTION: Settings = &[("retention.ms", "3600000"), ("retention.bytes", "16777216")];
+const RETENTION: DemoSettings = &[("retention.ms", "3600000"), ("retention.bytes", "16777216")];
 
 /// Each topic with its partition count and its other settings. A delay topic follows its target.
-const TOPICS: [(&str, PartitionIndex, Settings); 6] = [
+const TOPICS: [(&str, PartitionIndex, DemoSettings); 6] = [
     (ORDERS, 3, &[]),
     (PAYMENTS, 3, &[]),
     (STOCK, 1, &[("cleanup.policy", "compact,delete")]),
@@ -28,7 +29,7 @@ const TOPICS: [(&str, PartitionIndex, Settings); 6] = [
     (DEAD_LETTERS, 1, &[("errors.deadletterqueue.group.enable", "true")]),
 ];
 
-const QUEUE_SETTINGS: Settings = &[
+const QUEUE_SETTINGS: DemoSettings = &[
     ("share.auto.offset.reset", "earliest"),
     ("share.isolation.level", "read_committed"),
     ("ottla.share.backoff.ms", "2000"),

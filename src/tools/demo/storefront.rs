@@ -9,7 +9,7 @@ use std::time::Duration;
 use serde_json::{Value, json};
 
 use super::mailer::{BUSY_DOMAIN, UNKNOWN_DOMAIN};
-use super::{EMAILS, LATER_EMAILS, ORDERS, PAYMENTS, STOCK};
+use super::names::{EMAILS, LATER_EMAILS, ORDERS, PAYMENTS, STOCK};
 use crate::records::LoadedSchema;
 use ottla_base::ids::{PartitionIndex, WallMillis};
 use ottla_client::{ClientError, KafkaClient, PartitionName, RetryPolicy, Visible, partition_of};
@@ -44,7 +44,7 @@ struct ShopRecord {
     value: Value,
 }
 
-type Batches = BTreeMap<PartitionName, BatchBuilder>;
+type DemoBatches = BTreeMap<PartitionName, BatchBuilder>;
 
 impl Storefront {
     pub(super) async fn backfill(&self, client: &KafkaClient) -> Result<(), ClientError> {
@@ -75,8 +75,8 @@ impl Storefront {
     }
 
     /// The records of the orders after `from_ms`, up to `to_ms`.
-    fn batches(&self, from_ms: WallMillis, to_ms: WallMillis) -> Batches {
-        let mut batches = Batches::new();
+    fn batches(&self, from_ms: WallMillis, to_ms: WallMillis) -> DemoBatches {
+        let mut batches = DemoBatches::new();
         for slot in from_ms / ORDER_INTERVAL_MS + 1..=to_ms / ORDER_INTERVAL_MS {
             let at_ms = slot * ORDER_INTERVAL_MS;
             for ShopRecord { topic, key, value } in records_at(at_ms, to_ms - at_ms <= EMAIL_BACKFILL_MS) {

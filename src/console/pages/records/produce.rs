@@ -28,7 +28,7 @@ const SUBJECTS_OFFERED_MAX: usize = 500;
 const EXAMPLES_OFFERED_MAX: usize = 12;
 
 /// The records that a form has written.
-struct Produced {
+struct ProducedRecords {
     /// Several for the tombstone of a key that is in several partitions.
     positions: Vec<(PartitionIndex, Offset)>,
     note: String,
@@ -54,7 +54,7 @@ pub(super) async fn send(visit: Visit) -> PageOutcome {
         return Err(PageFailure::new(409, why));
     }
     match Box::pin(store(&visit, count, copy.as_ref().unwrap_or(&RecordDraft::default()))).await {
-        Ok(Produced { positions, note }) => {
+        Ok(ProducedRecords { positions, note }) => {
             let mut to = visit.here();
             if let [(partition, offset @ 0..)] = positions[..]
                 && may_read
@@ -89,7 +89,7 @@ fn demand_write(visit: &Visit) -> Result<(), PageFailure> {
     }
 }
 
-async fn store(visit: &Visit, count: usize, copy: &RecordDraft) -> Result<Produced, PageFailure> {
+async fn store(visit: &Visit, count: usize, copy: &RecordDraft) -> Result<ProducedRecords, PageFailure> {
     let is_tombstone = visit.flag("tombstone");
     if is_tombstone && !typed(visit, "value").is_empty() {
         return Err(PageFailure::invalid("Value: must be empty for a tombstone. Clear the value or uncheck Tombstone"));
@@ -114,7 +114,7 @@ async fn store(visit: &Visit, count: usize, copy: &RecordDraft) -> Result<Produc
         };
         *(if part == KeyOrValue::Key { &mut record.key } else { &mut record.value }) = data;
     }
-    let mut produced = Produced { positions: Vec::new(), note: String::new() };
+    let mut produced = ProducedRecords { positions: Vec::new(), note: String::new() };
     let mut partitions = vec![record.partition];
     if let Some(key) = record.key.as_ref().filter(|_| record.partition.is_none() && count > 1) {
         let placement = Box::pin(KeyPlacement::find(visit, key, count as PartitionIndex, is_tombstone)).await?;
