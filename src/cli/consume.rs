@@ -225,6 +225,7 @@ impl ConsumeArgs {
         let mut view = RecordView::new(env, schemas, warn);
         view.decodes = self.output.printed_parts().map(|is_printed| self.csv || is_printed && self.decodes());
         view.proto_decoders = proto_decoders;
+        view.expect_columns(&self.columns);
         view.filter_by(&conditions.collect::<Result<Vec<_>, _>>()?);
         Ok(view)
     }

@@ -124,6 +124,8 @@ def test_a_misspelled_field_is_reported(shop: Shop) -> None:
     assert "no record has the field amuont in its value (checked 2 records)" in shop.ottla(*read, "amuont > 1").err
     assert "no record has the header trace" in shop.ottla(*read, "header.trace != 1").err
     assert shop.ottla(*read, "amount > 9").err == ""
+    said = shop.ottla("consume", "fields", "--until", "end", "--csv", "--columns", "amount,totl").err
+    assert "no printed record has the field totl in its value (checked 2 records)" in said and "amount" not in said
 
 
 def test_numeric_keys_are_not_taken_for_schema_ids(shop: Shop) -> None:

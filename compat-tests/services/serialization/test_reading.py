@@ -118,6 +118,10 @@ def test_a_terminal_is_told_of_decode(shop: Shop) -> None:
     read = ("consume", "hinted", "--until", "end")
     assert _on_terminal(shop, *read)[1].count("add --decode") == 1
     assert _on_terminal(shop, *read, "--decode") == ('"a"', "") and shop.ottla(*read).err == ""
+    shop.write("short", [{"value": bytes.fromhex("0000000002043a98")}])
+    assert "add --decode" in _on_terminal(shop, "consume", "short", "--until", "end")[1]
+    shop.write("counts", [{"key": (2 << 24).to_bytes(8), "value": (1770318840000).to_bytes(8)}])
+    assert _on_terminal(shop, "consume", "counts", "--until", "end")[1] == ""
 
 
 def test_csv_has_no_formula_in_any_locale(shop: Shop) -> None:

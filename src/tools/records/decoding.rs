@@ -8,7 +8,8 @@ use std::sync::Arc;
 
 use tokio::sync::{mpsc, oneshot};
 
-use super::filter::{KeyOrValue, RecordCondition};
+use super::filter::{KeyOrValue, RecordCondition, field_path};
+use super::json_text::any_at;
 use super::proto_decoder::{ProtoDecoder, is_binary};
 use super::record::ShownRecord;
 use super::schema_loader::{LoadedSchema, STEPS_MAX, SchemaLoadFailure, SchemaLoader};
@@ -38,6 +39,7 @@ pub struct RecordView {
     conditions: Vec<RecordCondition>,
     /// For each condition, the number of records that lacked its field; `None` once the field was seen or reported.
     field_misses: Vec<Option<usize>>,
+    unseen_columns: Vec<UnseenColumn>,
     /// The conditions that were reported because they met a value of another type.
     mismatched: BTreeSet<usize>,
     pub(super) parts: [ViewedPart; 2],
@@ -48,6 +50,13 @@ pub struct RecordView {
     warn: fn(&str),
     /// With `None` for data without a schema ID.
     warned: BTreeSet<(KeyOrValue, Option<SchemaRef>)>,
+}
+
+/// A field of the value that is printed as a column, and that no accepted record has had.
+struct UnseenColumn {
+    name: String,
+    path: Vec<String>,
+    misses: usize,
 }
 
 /// A key or a value as it is written into the JSON line of a deserialized record.
@@ -100,6 +109,7 @@ impl RecordView {
             mismatched: BTreeSet::new(),
             conditions: Vec::new(),
             field_misses: Vec::new(),
+            unseen_columns: Vec::new(),
             parts: Default::default(),
             has_registry,
             queries,
@@ -116,6 +126,12 @@ impl RecordView {
         self.field_misses = conditions.iter().map(|condition| condition.field_name().map(|_| 0)).collect();
     }
 
+    /// From now on, these fields of the value are reported if no accepted record has them.
+    pub fn expect_columns(&mut self, names: &[String]) {
+        let column = |name: &String| Some(UnseenColumn { name: name.clone(), path: field_path(name)?, misses: 0 });
+        self.unseen_columns = names.iter().filter_map(column).collect();
+    }
+
     /// Warns once about each field that no record has had, after `records_min` records. Its name may be misspelled.
     pub(super) fn warn_of_missing_fields(&mut self, records_min: usize) {
         for (condition, misses) in self.conditions.iter().zip(&mut self.field_misses) {
@@ -124,6 +140,24 @@ impl RecordView {
                 (self.warn)(&format!("--where: no record has {field} (checked {records}). Check the spelling"));
             }
         }
+        for column in self.unseen_columns.extract_if(.., |column| column.misses >= records_min) {
+            let records = counted(column.misses, "record");
+            (self.warn)(&format!(
+                "--columns: no printed record has the field {} in its value (checked {records}). Check the spelling",
+                column.name
+            ));
+        }
+    }
+
+    fn check_columns(&mut self, record: &ShownRecord<'_>) {
+        let mut columns = std::mem::take(&mut self.unseen_columns);
+        let json = self.bytes(record, KeyOrValue::Value).and_then(|bytes| str::from_utf8(bytes).ok());
+        columns.retain_mut(|column| {
+            column.misses += 1;
+            !json.is_some_and(|json| any_at(json, &column.path, &|_| true))
+        });
+        self.unseen_columns = columns;
+        self.warn_of_missing_fields(FIELD_MISSES_MAX);
     }
 
     /// Makes `record` the current one, and returns whether it matches. If so, the parts to be printed are read.
@@ -157,6 +191,9 @@ impl RecordView {
             if self.decodes[part as usize] {
                 self.read(record, part)?;
             }
+        }
+        if !self.unseen_columns.is_empty() {
+            self.check_columns(record);
         }
         Ok(true)
     }

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use super::scalar::{NANOS_PER_MS, Scalar, starts_with_year, time_nanos};
+use super::scalar::{NANOS_PER_MS, Scalar, period_end_nanos, starts_with_year, time_nanos};
 use crate::quantities::{parse_count, parse_span_ms};
 use ottla_base::ids::WallMillis;
 
@@ -22,6 +22,8 @@ pub struct Operand {
     typed: String,
     text: String,
     meaning: Scalar,
+    /// The last nanosecond of a date or a month, which equals every time within it.
+    period_end: Option<i128>,
 }
 
 /// A value in a record.
@@ -63,7 +65,12 @@ impl Operand {
             Some(ms) => Scalar::Time(i128::from(ms) * NANOS_PER_MS),
             None => Scalar::of(text),
         };
-        Operand { typed: typed.to_owned(), text: text.to_owned(), meaning }
+        Operand {
+            typed: typed.to_owned(),
+            text: text.to_owned(),
+            meaning,
+            period_end: period_end_nanos(text.trim_ascii()),
+        }
     }
 
     /// Without its quotes.
@@ -114,7 +121,9 @@ impl Operand {
     }
 
     pub(super) fn equals(&self, value: ComparedValue<'_>) -> Result<bool, TypeMismatch> {
-        if self.is_spelled(value.bytes) {
+        // Python prints True and False.
+        let is_boolean = matches!(value.bytes, b"true" | b"false");
+        if self.is_spelled(value.bytes) || is_boolean && value.bytes.eq_ignore_ascii_case(self.typed.as_bytes()) {
             return Ok(true);
         }
         let is_literal = ["null", "true", "false", ""].contains(&&*self.text);
@@ -125,6 +134,9 @@ impl Operand {
         let meaning = Scalar::of(text);
         match (&meaning, &self.meaning) {
             (Scalar::Text, _) => return Ok(false),
+            (Scalar::Number(_), Scalar::Number(_)) if self.is_quoted() && !is_plain_decimal(&self.text) => {
+                return Ok(false);
+            }
             (Scalar::Number(_), _) if value.is_json_number => {}
             // The postal code 01234 is not 1234, and the hash 12e3 is not 12000.
             (Scalar::Number(_), Scalar::Number(_))
@@ -148,12 +160,13 @@ impl Operand {
     }
 
     fn order_by_meaning(&self, text: &str, meaning: &Scalar) -> Option<Ordering> {
+        let order_time = |time: i128, start: i128| time.cmp(&time.min(self.period_end.unwrap_or(start)).max(start));
         match (meaning, &self.meaning) {
             (Scalar::Number(value), Scalar::Number(bound)) => Some(value.compare(bound)),
             (Scalar::Time(value), Scalar::Time(bound)) | (Scalar::TimeOfDay(value), Scalar::TimeOfDay(bound)) => {
-                Some(value.cmp(bound))
+                Some(order_time(*value, *bound))
             }
-            (Scalar::Number(value), Scalar::Time(bound)) => Some(value.unix_nanos()?.cmp(bound)),
+            (Scalar::Number(value), Scalar::Time(bound)) => Some(order_time(value.unix_nanos()?, *bound)),
             (Scalar::Time(_), Scalar::Number(_)) if time_nanos(&format!("{}-01", self.text)).is_some() => {
                 Some(text.trim_ascii().get(..4)?.cmp(&self.text))
             }

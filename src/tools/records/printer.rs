@@ -12,10 +12,12 @@ use super::json_text::readable;
 use super::layout::LineLayout;
 use super::record::ShownRecord;
 use ottla_base::ids::{Offset, PartitionIndex};
-use ottla_schemas::{Framed, JsonStyle};
+use ottla_schemas::{Framed, JsonStyle, SchemaRef};
 
 /// What a pipe holds.
 const BUFFER_BYTES: usize = 64 << 10;
+/// A value of 8 bytes may be a 64-bit number. One that begins with a schema ID up to this is more likely serialized.
+const LIKELY_SCHEMA_ID_MAX: i32 = 10_000;
 
 /// How a record is printed.
 pub enum PrintFormat {
@@ -184,7 +186,8 @@ impl RecordPrinter {
 fn has_schema_id(record: &ShownRecord<'_>) -> bool {
     KeyOrValue::BOTH.into_iter().any(|part| {
         let framed = record.part(part).and_then(|data| Framed::parse(data, record.schema_header(part)).ok());
-        framed.is_some_and(|framed| framed.is_deliberate())
+        let is_likely = |schema| part == KeyOrValue::Value && matches!(schema, SchemaRef::Id(1..=LIKELY_SCHEMA_ID_MAX));
+        framed.is_some_and(|framed| framed.is_deliberate() || is_likely(framed.schema))
     })
 }
 

@@ -7,6 +7,7 @@ use std::cmp::Ordering;
 use ottla_base::timestamps::parse_timestamp;
 
 pub(super) const NANOS_PER_MS: i128 = 1_000_000;
+const NANOS_PER_DAY: i128 = 86_400_000 * NANOS_PER_MS;
 const TIME_BYTES_MAX: usize = 80;
 /// The calendar repeats after 400 years, which have 146,097 days.
 const MS_PER_2000_YEARS: i64 = 5 * 146_097 * 86_400_000;
@@ -115,6 +116,16 @@ pub(super) fn time_nanos(text: &str) -> Option<i128> {
     let ms = parse_timestamp(&shifted)? - shifts * MS_PER_2000_YEARS;
     let finer = clock.split_once('.').and_then(|(_, fraction)| fraction.get(3..)).unwrap_or_default();
     Some(i128::from(ms) * NANOS_PER_MS + format!("{finer:0<6.6}").parse::<i128>().ok()?)
+}
+
+/// The last nanosecond of a day such as `2026-02-05`, or of a month such as `2026-02`.
+pub(super) fn period_end_nanos(text: &str) -> Option<i128> {
+    let last_day = match text.len() {
+        7 => (28..=31).rev().find_map(|day| time_nanos(&format!("{text}-{day}"))),
+        10 if !text.contains(['T', 't', ' ']) => time_nanos(text),
+        _ => None,
+    };
+    Some(last_day? + NANOS_PER_DAY - 1)
 }
 
 fn time_of_day_nanos(text: &str) -> Option<i128> {
