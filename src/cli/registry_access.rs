@@ -27,6 +27,7 @@ use ottla_tools::remote_registry::{ENABLE_REGISTRY, RemoteRegistry, bearer_login
 pub(super) const LOCAL_REGISTRY: &str = "http://localhost:8081";
 const URL_KEY: &str = "schema.registry.url";
 const PREFIX: &str = "schema.registry.";
+const NO_REGISTRY: &str = "the cluster has no registry, or you lack Describe or DescribeConfigs on the cluster";
 /// How long a command that also works without schemas waits for them.
 pub(super) const LOOKUP_TIMEOUT: Duration = Duration::from_secs(15);
 const IDENTITY_TIMEOUT: Duration = Duration::from_secs(2);
@@ -201,6 +202,11 @@ async fn built_in_registry(client: &KafkaClient, is_encrypted: bool) -> Option<(
     None
 }
 
+fn is_local_host(host: &str) -> bool {
+    let is_local_ip = host.parse::<IpAddr>().is_ok_and(|ip| ip.to_canonical().is_loopback() || ip.is_unspecified());
+    is_local_ip || host.eq_ignore_ascii_case("localhost")
+}
+
 /// True for a client property that is about the schema registry.
 pub(super) fn is_registry_property(key: &str) -> bool {
     [PREFIX, "basic.auth.", "bearer.auth."].iter().any(|start| key.starts_with(start))
@@ -261,8 +267,8 @@ pub(super) fn registry_of(env: &Env, urls: &str, values: &BTreeMap<String, Strin
 }
 
 impl RegistryAccessArgs {
-    /// Reads the files and variables. The error names the option. Without `falls_back`, a profile whose registry is
-    /// unknown is an error, rather than a warning that the local registry is used.
+    /// Reads the files and variables. The error names the option. A profile whose registry is unknown is an error.
+    /// With `falls_back`, and if its cluster is on this machine, the local registry is used instead, with a warning.
     pub(super) async fn registry(&self, env: &Env, falls_back: bool) -> Result<RemoteRegistry, String> {
         let of_profile = Box::pin(self.of_profile(env, falls_back)).await?;
         let url = self.url.as_deref().or(of_profile.as_ref().map(|registry| &*registry.url)).unwrap_or(LOCAL_REGISTRY);
@@ -307,18 +313,20 @@ impl RegistryAccessArgs {
         if !has_brokers && properties.get("bootstrap.servers").is_none() {
             return Ok(None);
         }
+        // What is meant for a remote cluster must not reach a local registry.
+        let is_local = properties.bootstrap(&[]).is_ok_and(|all| all.iter().all(|it| is_local_host(&it.host)));
+        let falls_back = falls_back && is_local && !has_brokers;
         let why = match self.client.connect(env).await {
             Ok(client) => match discover(&client, properties).await? {
                 Some(registry) => return Ok(Some(registry)),
-                None => format!(
-                    "the cluster has no registry, or you lack Describe or DescribeConfigs on the cluster. \
-                     {ENABLE_REGISTRY}"
-                ),
+                // If the local registry is missing too, that error has the remedy.
+                None if falls_back => NO_REGISTRY.to_owned(),
+                None => format!("{NO_REGISTRY}. {ENABLE_REGISTRY}"),
             },
             Err(why) => why.lines().next().unwrap_or_default().to_owned(),
         };
         let why = format!("cannot find the built-in schema registry of {}: {why}", self.client.cluster_name());
-        if has_brokers || !falls_back {
+        if !falls_back {
             return Err(format!("{why}. Specify the registry with --url"));
         }
         warn(&format!(

@@ -1,8 +1,11 @@
 """`ottla schemas` deletes, sets compatibility levels, registers imports, and finds the registry of a cluster."""
 
+import socket
 from pathlib import Path
 
 from shop import Shop, record
+
+from harness.broker import Broker, Target
 
 
 def test_delete_and_compatibility(shop: Shop) -> None:
@@ -71,3 +74,23 @@ def test_changes_go_only_to_the_intended_registry(shop: Shop, tmp_path: Path) ->
     said = shop.ottla("schemas", "compatibility", "--set", "NONE", "-B", "127.0.0.1:1", profile=profile, code=1).err
     assert "may select different registries" in said
     assert shop.ottla("schemas", "compatibility").out == "BACKWARD\n"
+
+
+def test_only_a_local_cluster_falls_back_to_the_local_registry(shop: Shop, tmp_path: Path) -> None:
+    def error(bootstrap: str) -> str:
+        (tmp_path / "profile").write_text(f"bootstrap.servers={bootstrap}\n")
+        # A password without a user ends the command after the registry is selected, and before it is contacted.
+        return shop.ottla("schemas", "list", "--password", "x", profile=tmp_path / "profile", code=2).err
+
+    broker = Broker(Target.from_env(), tmp_path)
+    broker.start()
+    try:
+        said = error(broker.bootstrap)
+        assert "this command uses http://localhost:8081" in said and "ottla.registry.listener" not in said
+        # The resolver accepts the same address as one number, which the command takes for a remote host's name.
+        host, port = broker.bootstrap.rsplit(":", 1)
+        said = error(f"{int.from_bytes(socket.inet_aton(socket.gethostbyname(host)))}:{port}")
+        assert "Specify the registry with --url" in said and "this command uses" not in said
+        assert said.count("ottla.registry.listener") == 1
+    finally:
+        broker.kill()
