@@ -112,6 +112,8 @@ def test_warning_before_retention_deletes_records(cli: Commands) -> None:
     cli.warns("configs delete --topic aged cleanup.policy", "older than 1 h", "up to 3 of 4 records")
 
     cli.warns("topics create typo -c retention.ms=7", "topic typo will keep records for only 7 ms", "use 7d")
+    cli.warns("topics create hour -c retention.ms=3600", "for only 3600 ms", "use 3600s (3600000)")
+    cli.is_quiet("topics create brief -c retention.ms=30s")
     cli.warns("topics create zero -c retention.ms=0", "for only 0 ms", "use -1")
     cli.is_quiet("topics create typo -c retention.ms=7 --if-not-exists")
     assert "warning" not in cli.run("configs set --topic orders retention.ms=1 segment.ms=soon", code=1).stderr

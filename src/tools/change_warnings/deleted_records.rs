@@ -110,7 +110,16 @@ pub(super) async fn warnings(
 
 /// How to write the retention that a small number probably means.
 pub(super) fn unit_hint(ms: i64) -> String {
-    format!("A number without a unit is milliseconds: for {}, use {ms}d ({})", counted(ms, "day"), ms * DAY_MS)
+    let example = match ms {
+        ..1000 => format!("for {}, use {ms}d ({})", counted(ms, "day"), ms * DAY_MS),
+        _ => format!("for {}, use {ms}s ({})", counted(ms, "second"), ms * 1000),
+    };
+    format!("A number without a unit is milliseconds: {example}")
+}
+
+/// True for a retention that was probably meant in a larger unit. Whole seconds may have been typed as `30s`.
+pub(super) fn lacks_unit(ms: i64) -> bool {
+    (1..60_000).contains(&ms) && ms % 1000 != 0
 }
 
 impl Effect {
@@ -148,7 +157,7 @@ impl Effect {
 
 fn expiry(topic: &str, ms: i64, count: Count) -> Effect {
     let mut remedy = "To keep them, use a longer retention time".to_owned();
-    if (1..1000).contains(&ms) {
+    if lacks_unit(ms) {
         remedy = format!("{remedy}. {}", unit_hint(ms));
     }
     let description = format!("records older than {} will be deleted from topic {topic}", time_span(ms));

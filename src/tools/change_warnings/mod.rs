@@ -62,7 +62,7 @@ pub enum WarningKind {
     DeletesRecords,
     /// A delay target or a dead-letter topic is missing or cannot serve.
     UnusableTopic,
-    /// The retention is below a second, which usually is a number of days without its unit.
+    /// The retention is so short that it probably is a number of days or seconds without its unit.
     ImplausibleRetention,
     /// The effect is unknown, for example because a permission is missing.
     Unchecked,

@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::cluster_state::{
     BrokerValues, ClusterState, DELETE_ON_DISABLE, Plan, REMOTE_STORAGE, RETENTION_KEYS, is_true,
 };
-use super::deleted_records::{self, StricterLimits, unit_hint};
+use super::deleted_records::{self, StricterLimits, lacks_unit, unit_hint};
 use super::{ChangeWarning, WarningKind};
 use ottla_client::migration::stored_topics;
 use ottla_client::{ConfigDescription, ConfigSource, KafkaClient};
@@ -13,8 +13,6 @@ use ottla_config::topic_row;
 use ottla_security::acl::Operation;
 
 const RETENTION_MS: &str = "retention.ms";
-/// A shorter retention is more likely a number of days or hours than intended.
-const PLAUSIBLE_RETENTION_MS_MIN: i64 = 1000;
 
 /// What a topic's settings let the broker delete. `None` is no limit.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -147,7 +145,7 @@ fn implausible_retentions(cluster: &ClusterState, others: &[ChangeWarning]) -> V
     let defaults = defaults.filter_map(|changes| changes.get("log.retention.ms"));
     let defaults = defaults.map(|value| ("", "every topic without its own retention.ms".to_owned(), value));
     let warnings = topics.chain(defaults).filter_map(|(topic, subject, value)| {
-        let ms = value.as_ref()?.parse().ok().filter(|ms| (0..PLAUSIBLE_RETENTION_MS_MIN).contains(ms))?;
+        let ms = value.as_ref()?.parse().ok().filter(|ms| *ms == 0 || lacks_unit(*ms))?;
         let problem = format!("{subject} will keep records for only {ms} ms");
         let remedy = if ms == 0 { "To keep records without a time limit, use -1".to_owned() } else { unit_hint(ms) };
         Some(ChangeWarning::new(WarningKind::ImplausibleRetention, topic, problem, remedy))
