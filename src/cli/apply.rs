@@ -174,8 +174,10 @@ impl ApplyArgs {
             let count = counted(deleting.len(), "deletion");
             confirm(&format!("Apply this plan, with {count}, to {}?", self.client.cluster_name()), self.yes)?;
         }
-        let failed = |why| format!("{why}\nSome changes may have been made. To make the rest, run the command again.");
-        plan.execute().await.map_err(failed)
+        plan.execute().await.map_err(|why| match why.is_partial_load {
+            true => why.to_string(),
+            false => format!("{why}\nSome changes may have been made. To make the rest, run the command again."),
+        })
     }
 }
 

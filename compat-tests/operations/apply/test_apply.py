@@ -2,6 +2,7 @@
 
 import json
 import re
+import time
 from pathlib import Path
 
 from applying import FILES, MONEY, ORDER, ottla, plan, read, run, state, write
@@ -82,6 +83,71 @@ def test_invalid_file(site: Site, work: Path) -> None:
         assert re.search(rf"/{name}: .*line {line}\b", printed), printed
     assert "internal topic" in run(site, "apply", write(work / "own", {"_schemas.properties": ""}), code=1)
     assert state(site) == before
+
+
+def test_rejected_records(site: Site, work: Path) -> None:
+    """The settings come from the broker, a file, an existing topic, or a delay target."""
+    site.ottla("topics", "create", "state", "--config", "cleanup.policy=compact")
+    before = state(site)
+    future_ms = int((time.time() + 40 * 86_400) * 1000)
+    delay = "ottla.delay.target=state"
+    cases: list[tuple[str, str, dict[str, object], str]] = [
+        ("t", "", {"timestamp": future_ms}, "message.timestamp.after.max.ms=3600000"),
+        ("state", "", {"timestamp": future_ms}, "message.timestamp.after.max.ms=3600000"),
+        ("t", "message.timestamp.before.max.ms=1d", {"timestamp": 1500000000000}, "too far in the past"),
+        ("t", "max.message.bytes=200", {"headers": {"h": "v" * 200}}, "max.message.bytes=200"),
+        ("state", "", {"key": None}, "has no key"),
+        ("t", delay, {"key": None}, "the target of this delay topic is compacted"),
+        ("t", delay, {"headers": {"ottla.deliver.at": "soon"}}, "Invalid header ottla.deliver.at"),
+        ("t", delay, {"headers": {"ottla.deliver.at": str(future_ms)}}, "ottla.delay.max.ms"),
+    ]
+    for number, (topic, settings, record, said) in enumerate(cases):
+        lines = "\n".join(json.dumps({"key": "k", "value": "v", **it}) for it in ({}, record))
+        files = write(work / f"files-{number}", {f"{topic}.properties": settings, f"{topic}.jsonl": lines})
+        for flags in (["--dry-run"], []):
+            printed = run(site, "apply", files, *flags, code=1)
+            assert re.search(rf"/{topic}.jsonl: line 2: .*{said}.*\nNothing was changed", printed), printed
+    assert state(site) == before
+    emptied = write(work / "pruned", {"state.txt": "no key"})
+    assert "create records state" in run(site, "apply", emptied, "--dry-run", "--prune=settings", code=3)
+    future = json.dumps({"value": "v", "timestamp": future_ms})
+    run(site, "apply", write(work / "valid", {
+        "a.properties": "message.timestamp.type=LogAppendTime", "a.jsonl": future,
+        "b.properties": "message.timestamp.after.max.ms=50d", "b.jsonl": future, "c.properties": delay,
+        "c.jsonl": json.dumps({"key": "k", "value": "v", "headers": {"ottla.deliver.at": "1500000000000"}})}))
+
+
+def test_partial_load(site: Site, work: Path) -> None:
+    """This user cannot read the broker's size limit, so only the broker finds the second record too large."""
+    site.allow("nobody", "CREATE DESCRIBE DESCRIBE_CONFIGS WRITE", "TOPIC")
+    files = write(work / "files", {"t.txt": "v\n" + "v" * 2_000_000})
+    printed = run(site, "apply", files, code=1, user="nobody")
+    assert "not checked against the broker's defaults" in printed
+    assert "Delete the topic" in printed and "run the command again" not in printed
+    assert "has received only 1. To load the file, delete the topic first" in run(site, "apply", files)
+
+
+def test_topic_older_than_its_policy(site: Site, work: Path) -> None:
+    run(site, "apply", write(work / "files", {"orders.properties": "partitions=3"}))
+    site.ottla("policies", "create", "late", "--topics", "orders", "--partitions", "..2")
+    exported = state(site)
+    copy = write(work / "copy", exported)
+    with Site(work / "other", secured=True) as other:
+        other.await_registry()
+        assert "Correct the file, or run `ottla apply` with `--skip policies`" in run(other, "apply", copy, code=1)
+        run(other, "apply", copy, "--skip", "policies")
+        run(other, "apply", copy)
+        assert state(other) == exported
+
+
+def test_paused_delivery(site: Site, work: Path) -> None:
+    files = write(work / "files", {"later.properties": "ottla.delay.target=orders", "orders.properties": ""})
+    run(site, "apply", files)
+    site.ottla("topics", "pause-delivery", "later")
+    assert "topic later is paused" in plan(site, files, "--prune=settings", code=0)["warnings"][0]
+    assert "the pause was not exported" in run(site, "export-config", work / "copy")
+    site.ottla("topics", "resume-delivery", "later")
+    assert plan(site, files, "--prune=settings", code=0)["warnings"] == []
 
 
 def test_conflicts(site: Site, work: Path) -> None:

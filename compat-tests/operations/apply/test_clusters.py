@@ -120,6 +120,25 @@ class ApplyingTarget(Target):
         return [*self.target.command(broker), "start", "--apply", str(self.directory)]
 
 
+def test_ending_encryption(work: Path) -> None:
+    """The command and the broker's log both warn."""
+    warning = "line 1: ottla.encrypt=false turns off encryption for topic t: new records are stored unencrypted"
+    (work / "root.key").write_text(ottla("encryption", "new-root-key").stdout)
+    (work / "root.key").chmod(0o600)
+    files = write(work / "files", {"t.properties": "ottla.encrypt=true"})
+    with Site(work, settings={"ottla.encryption.root.key": f"file:{work}/root.key"}) as site:
+        assert "unencrypted" not in run(site, "apply", files)
+        write(files, {"t.properties": "ottla.encrypt=false"})
+        assert warning in run(site, "apply", files, "--dry-run", code=3)
+        node = site.node(1)
+        node.stop()
+        node.target = ApplyingTarget(node.target, files)
+        node.start()
+        until("the files are applied", lambda: "applied the files in" in node.log.read_text())
+        assert warning in node.log.read_text()
+        assert plan(site, files, code=0)["warnings"] == []
+
+
 def test_startup(work: Path) -> None:
     """All nodes apply the directory at once. Then one restarts with a changed file, and one with an invalid file."""
     files = write(work / "files", FILES)

@@ -2,6 +2,7 @@
 
 use std::io::Read;
 
+use super::OutgoingRecord;
 use super::encoding::RecordEncoder;
 use super::input_lines::InputLines;
 use super::line_format::LineFormat;
@@ -16,15 +17,16 @@ pub(crate) struct InputSurvey {
     /// Of the records that have a timestamp.
     pub oldest: Option<(WallMillis, u64)>,
     pub highest_partition: Option<(PartitionIndex, u64)>,
-    pub first_without_key: Option<u64>,
-    /// The bytes of the key and the value.
-    pub largest: (usize, u64),
 }
 
-/// The error names the line.
+/// Rejects a record that its topic would not accept.
+pub(crate) type RecordCheck<'a> = &'a dyn Fn(&OutgoingRecord) -> Result<(), String>;
+
+/// The error names the line. Without `check`, the records are only parsed and counted.
 pub(crate) async fn survey_lines(
     format: &LineFormat,
     mut encoder: Option<RecordEncoder>,
+    check: Option<RecordCheck<'_>>,
     mut input: impl Read,
 ) -> Result<InputSurvey, String> {
     let mut survey = InputSurvey::default();
@@ -37,6 +39,8 @@ pub(crate) async fn survey_lines(
             let number = lines.number();
             let at_line = |why: String| format!("line {number}: {why}");
             let (mut record, notes) = line.and_then(|line| format.parse(line)).map_err(at_line)?;
+            survey.records += 1;
+            let Some(check) = check else { continue };
             match &mut encoder {
                 Some(encoder) => encoder.encode(&mut record, notes).await.map_err(at_line)?,
                 None if notes.iter().any(|note| note.schema.is_some()) => {
@@ -44,12 +48,9 @@ pub(crate) async fn survey_lines(
                 }
                 None => {}
             }
-            survey.records += 1;
-            let bytes = record.key.iter().chain(&record.value).map(|part| part.len()).sum();
-            survey.largest = survey.largest.max((bytes, number));
+            check(&record).map_err(at_line)?;
             survey.oldest = survey.oldest.into_iter().chain(record.timestamp_ms.map(|ms| (ms, number))).min();
             survey.highest_partition = survey.highest_partition.max(record.partition.map(|index| (index, number)));
-            survey.first_without_key = survey.first_without_key.or(record.key.is_none().then_some(number));
         }
         if length == 0 {
             return Ok(survey);

@@ -14,7 +14,7 @@ use serde_json::{Value, json};
 use super::groups::{list_groups, read_groups};
 use super::json_files::{ReferenceEntry, SubjectEntry};
 use super::names::{ACLS, GROUPS, POLICIES, QUOTAS, SUBJECTS, file_stem, is_ignored};
-use super::settings::{PARTITIONS, REPLICATION_FACTOR, own_settings};
+use super::settings::{PARTITIONS, REPLICATION_FACTOR, is_enabled, own_settings};
 use super::target::{ApplyError, ApplyTarget, ResourceKind};
 use super::topics::{check_listing, read_topics};
 use crate::access::{ALL_ACLS, AccessError, AclRecord};
@@ -23,6 +23,7 @@ use crate::remote_registry::RemoteRegistry;
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::{ConfigDescription, ConfigResource};
+use ottla_config::queues::DELAY_PAUSED;
 
 /// The files for one cluster.
 #[derive(Default, Serialize)]
@@ -101,6 +102,9 @@ impl SeedExport {
         let names = Vec::from_iter(names.filter(|name| !target.options.excludes(name) && !is_registry(name)));
         let topics = read_topics(target, &names, |_, _| false).await?;
         for (name, topic) in &topics {
+            if is_enabled(&topic.settings, DELAY_PAUSED) {
+                self.warnings.push(format!("the delivery from topic {name} is paused, but the pause was not exported"));
+            }
             let size = format!("{PARTITIONS}={}\n{REPLICATION_FACTOR}={}\n", topic.partitions, topic.replicas);
             let text = size + &self.properties(&ConfigResource::Topic(name.clone()), &topic.settings);
             self.files.insert(format!("{}.properties", file_stem(name)).into(), text);

@@ -26,6 +26,7 @@ mod names;
 mod plan;
 mod policies;
 mod quotas;
+mod record_rules;
 mod records;
 mod schemas;
 mod settings;

@@ -10,12 +10,12 @@ use std::time::Duration;
 use super::change::{Action, PlanSummary};
 use super::files::{Seed, SeedRecords, SeedTopic};
 use super::journal::Journal;
+use super::record_rules::{RecordRules, read_broker_settings};
 use super::schemas::{parse, schema_type};
-use super::settings::{CLEANUP_POLICY, MESSAGE_BYTES_MAX, RETENTION_MS, effective_value, has_policy};
+use super::settings::{CLEANUP_POLICY, RETENTION_MS, effective_value, has_policy};
 use super::target::{ApplyError, ApplyMode, ApplyTarget};
 use super::topics::{TopicSteps, offset_sums};
-use crate::policies::ClusterPolicies;
-use crate::records::preflight::{InputSurvey, survey_lines};
+use crate::records::preflight::{InputSurvey, RecordCheck, survey_lines};
 use crate::records::{
     InputChecks, KeyOrValue, LineFormat, LineHandling, LineMeaning, LineRules, LoadedSchema, PartSchema, RecordEncoder,
     StopRequest, TopicProducer, produce_lines,
@@ -25,10 +25,6 @@ use ottla_client::KafkaClient;
 use ottla_records::Codec;
 use ottla_schemas::{JsonStyle, Strictness};
 
-/// The brokers' default limit is not looked up for smaller records.
-const SMALL_RECORD_BYTES: usize = 64 << 10;
-/// The least that a batch adds to the content of its only record.
-const BATCH_HEADER_BYTES: usize = 68;
 const POLL_INTERVAL: Duration = Duration::from_millis(5);
 const METADATA_TIMEOUT: Duration = Duration::from_secs(30);
 
@@ -54,6 +50,7 @@ impl RecordSteps {
         let existing = files(seed).filter_map(|file| Some((file.name, topics.live.get(file.name)?.partitions)));
         let sums = offset_sums(&target.client, &Vec::from_iter(existing)).await;
         let mut steps = Vec::new();
+        let mut broker = None;
         for file in files(seed) {
             (target.progress)(&format!("checking the records of topic {}", file.name));
             let written = sums.get(file.name).cloned().transpose().map_err(|why| file.blame(&why))?.map(|sum| sum.end);
@@ -67,7 +64,16 @@ impl RecordSteps {
             if let Err(why) = &target.schemas.0 {
                 summary.warnings.push(file.blame(&format!("the records are not serialized with a schema: {why}")));
             }
-            let checked = match Box::pin(file.survey(encoder)).await {
+            if broker.is_none() {
+                broker = read_broker_settings(&target.client).await;
+            }
+            if broker.is_none() && !topics.live.contains_key(file.name) {
+                let why = "the records are not checked against the broker's defaults, which could not be read";
+                summary.warnings.push(file.blame(why));
+            }
+            let defaults = broker.as_deref().unwrap_or_default();
+            let rules = Box::pin(RecordRules::read(file.name, seed, topics, defaults, target)).await;
+            let checked = match Box::pin(file.survey(encoder, Some(&|record| rules.check(record)))).await {
                 Ok(survey) => file.check(&survey, topics, target, summary).await.map(|()| survey.records),
                 // A schema has no ID until it is registered.
                 Err(why) => Err(why.replacen("match schema 0:", "match its schema file:", 1)),
@@ -109,14 +115,19 @@ impl RecordSteps {
 }
 
 impl RecordFile<'_> {
-    async fn survey(&self, encoder: Option<RecordEncoder>) -> Result<InputSurvey, String> {
-        survey_lines(&self.format(), encoder, File::open(&self.records.file).map_err(|why| why.to_string())?).await
+    async fn survey(
+        &self,
+        encoder: Option<RecordEncoder>,
+        check: Option<RecordCheck<'_>>,
+    ) -> Result<InputSurvey, String> {
+        let input = File::open(&self.records.file).map_err(|why| why.to_string())?;
+        survey_lines(&self.format(), encoder, check, input).await
     }
 
     /// Warns if an earlier run was interrupted.
     async fn check_complete(&self, written: i64, target: &ApplyTarget<'_>, summary: &mut PlanSummary) {
         if !target.options.is_dev()
-            && let Ok(InputSurvey { records, .. }) = self.survey(None).await
+            && let Ok(InputSurvey { records, .. }) = self.survey(None, None).await
             && records > written.unsigned_abs()
         {
             let remedy = if written == 0 { "run `ottla apply`" } else { "delete the topic first" };
@@ -129,7 +140,7 @@ impl RecordFile<'_> {
         }
     }
 
-    /// Checks the records against the topic, and keeps retention from deleting those with a timestamp.
+    /// Checks the partitions of the records, and keeps retention from deleting records with a timestamp.
     async fn check(
         &self,
         survey: &InputSurvey,
@@ -140,18 +151,6 @@ impl RecordFile<'_> {
         let live = topics.live.get(self.name);
         let setting = |key| self.topic.settings.value(key).or_else(|| effective_value(&live?.settings, key));
         let policy = setting(CLEANUP_POLICY).unwrap_or("delete");
-        if let Some(line) = survey.first_without_key.filter(|_| has_policy(policy, "compact")) {
-            return Err(format!("line {line}: the record has no key, which a compacted topic requires"));
-        }
-        let (bytes, line) = survey.largest;
-        let mut limit = setting(MESSAGE_BYTES_MAX).map(str::to_owned);
-        if limit.is_none() && bytes > SMALL_RECORD_BYTES {
-            let defaults = ClusterPolicies::read(&target.client).await.ok();
-            limit = defaults.and_then(|it| it.default_topic().settings.remove(MESSAGE_BYTES_MAX));
-        }
-        if let Some(limit) = limit.filter(|it| it.parse().is_ok_and(|it: usize| bytes + BATCH_HEADER_BYTES > it)) {
-            return Err(format!("line {line}: the record is too large for {MESSAGE_BYTES_MAX}={limit}"));
-        }
         let plan = topics.create.iter_mut().find(|plan| plan.name == self.name);
         if let Some((partition, line)) = survey.highest_partition.filter(|(partition, _)| *partition > 0) {
             let mut count = self.topic.partitions.or(live.map(|live| live.partitions));
@@ -184,15 +183,27 @@ impl RecordFile<'_> {
         Ok(())
     }
 
-    async fn produce(&self, seed: &Seed, target: &ApplyTarget<'_>) -> Result<(), String> {
+    async fn produce(&self, seed: &Seed, target: &ApplyTarget<'_>) -> Result<(), ApplyError> {
         let encoder = self.encoder(seed, &BTreeSet::new(), target).await?;
         let handling = LineHandling { format: self.format(), encoder, checks: Some(InputChecks::new(target.warn)) };
-        let produced = async {
-            let input = Box::new(File::open(&self.records.file).map_err(|why| why.to_string())?);
-            let mut producer = TopicProducer::open(&target.client, self.name, Codec::None).await?;
-            produce_lines(target.client.env(), &mut producer, handling, input, &StopRequest::default()).await
-        };
-        Box::pin(produced).await.map_err(|why| self.blame(&why))
+        let input = Box::new(File::open(&self.records.file).map_err(|why| self.blame(&why.to_string()))?);
+        let opened = Box::pin(TopicProducer::open(&target.client, self.name, Codec::None)).await;
+        let mut producer = opened.map_err(|why| self.blame(&why))?;
+        let stop = StopRequest::default();
+        let produced = Box::pin(produce_lines(target.client.env(), &mut producer, handling, input, &stop)).await;
+        produced.map_err(|why| {
+            let mut message = self.blame(&why);
+            // `ottla dev` deletes the topic itself.
+            let is_partial_load = producer.stored() > 0 && !target.options.is_dev();
+            if is_partial_load {
+                message += &format!(
+                    "\nTopic {} is partially loaded, and no later run completes it. Delete the topic, and then apply \
+                     the files again.",
+                    self.name
+                );
+            }
+            ApplyError { message, is_partial_load }
+        })
     }
 
     /// The schemas of the `unregistered` subjects are read from their files. `None` if the topic has no subject.

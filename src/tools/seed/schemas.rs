@@ -44,7 +44,7 @@ impl SchemaSteps {
             let total = grouped(seed.schemas.len() as u64);
             (target.progress)(&format!("reading schemas: {} of {total}", grouped(index as u64)));
             let added = steps.add(seed, schema, target, summary).await;
-            added.map_err(|why| cannot_register(schema, &why.0))?;
+            added.map_err(|why| cannot_register(schema, &why.message))?;
         }
         Ok(steps)
     }

@@ -15,6 +15,7 @@ use ottla_config::{PropertyEntry, group_row, parse_properties, topic_row};
 pub(super) const PARTITIONS: &str = "partitions";
 pub(super) const REPLICATION_FACTOR: &str = "replication.factor";
 pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
+pub(super) const ENCRYPT: &str = "ottla.encrypt";
 pub(super) const MESSAGE_BYTES_MAX: &str = "max.message.bytes";
 pub(super) const RETENTION_MS: &str = "retention.ms";
 
@@ -121,6 +122,10 @@ pub(super) fn own_settings<'a>(
 
 pub(super) fn effective_value<'a>(live: &'a [ConfigDescription], key: &str) -> Option<&'a str> {
     live.iter().find(|it| it.effective.name == key)?.effective.value.as_deref()
+}
+
+pub(super) fn is_enabled(live: &[ConfigDescription], key: &str) -> bool {
+    effective_value(live, key).is_some_and(|value| value.trim().eq_ignore_ascii_case("true"))
 }
 
 /// `key=value`, for a plan.

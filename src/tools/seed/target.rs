@@ -65,7 +65,11 @@ pub enum ResourceKind {
 
 /// Why a seed was not planned, applied or exported. It names the file and the line if they are the cause.
 #[derive(Debug)]
-pub struct ApplyError(pub(super) String);
+pub struct ApplyError {
+    pub(super) message: String,
+    /// A topic has received only some of its records, so repeating the run is not enough.
+    pub is_partial_load: bool,
+}
 
 impl ApplyOptions<'_> {
     pub(super) fn prunes(&self, kind: ResourceKind) -> bool {
@@ -96,7 +100,7 @@ impl ResourceKind {
 
 impl fmt::Display for ApplyError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(&self.0)
+        f.write_str(&self.message)
     }
 }
 
@@ -104,24 +108,24 @@ impl std::error::Error for ApplyError {}
 
 impl From<String> for ApplyError {
     fn from(message: String) -> ApplyError {
-        ApplyError(message)
+        ApplyError { message, is_partial_load: false }
     }
 }
 
 impl From<ClientError> for ApplyError {
     fn from(error: ClientError) -> ApplyError {
-        ApplyError(error.into())
+        String::from(error).into()
     }
 }
 
 impl From<RemoteFailure> for ApplyError {
     fn from(failure: RemoteFailure) -> ApplyError {
-        ApplyError(crate::records::SchemaLoadFailure::from(failure).into())
+        String::from(crate::records::SchemaLoadFailure::from(failure)).into()
     }
 }
 
 impl From<ApplyError> for String {
     fn from(error: ApplyError) -> String {
-        error.0
+        error.message
     }
 }

@@ -84,7 +84,12 @@ fn check_policies(
     let defaults = current.default_topic();
     let mut check = |name: &str, before: Option<&TopicOutline>, after: &TopicOutline| {
         for violation in next.violations(name, before, after) {
-            let why = format!("topic {name} would violate {violation}");
+            // A topic may be older than a policy that it violates.
+            let alternative = match current.policies.violations(name, before, after).is_empty() {
+                true => ", or run `ottla apply` with `--skip policies` first, and then without it",
+                false => " or the policy",
+            };
+            let why = format!("topic {name} would violate {violation}. Correct the file{alternative}");
             summary.errors.push(seed.topics[name].settings.blame(&violation.rule.replace('_', "."), &why));
         }
     };

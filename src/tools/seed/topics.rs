@@ -6,7 +6,8 @@ use std::ops::Range;
 use super::batches::{Batches, SettingChanges, fail_with};
 use super::change::{Action, PlanSummary};
 use super::files::{Seed, SeedTopic};
-use super::settings::{CLEANUP_POLICY, MESSAGE_BYTES_MAX, PARTITIONS, REPLICATION_FACTOR, RETENTION_MS, assignment};
+use super::record_rules::RECORD_SETTINGS;
+use super::settings::{ENCRYPT, PARTITIONS, REPLICATION_FACTOR, RETENTION_MS, SettingsFile, assignment, is_enabled};
 use super::target::{ApplyError, ApplyMode, ApplyTarget, ResourceKind};
 use crate::migrate::extents;
 use crate::policies::ClusterPolicies;
@@ -15,11 +16,11 @@ use ottla_base::ids::{JOB_ARCHIVE_TOPIC, Offset, internal_topics};
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::migration::{denied_topics, stored_topics};
 use ottla_client::{ConfigDescription, ConfigResource, ConfigSource, KafkaClient, PartitionName, Refusal, TopicPlan};
-use ottla_config::queues::DELAY_TARGET;
+use ottla_config::queues::{DELAY_PAUSED, DELAY_TARGET};
 
 const TOPICS_PER_REQUEST: usize = 500;
 /// The longest chain of delay topics that a cluster accepts.
-const DELAY_CHAIN_MAX: usize = 16;
+pub(super) const DELAY_CHAIN_MAX: usize = 16;
 
 /// The requests that make the topics match their files.
 #[derive(Default)]
@@ -50,7 +51,8 @@ impl TopicSteps {
     ) -> Result<TopicSteps, ApplyError> {
         let names = Vec::from_iter(seed.topics.keys().map(String::as_str));
         let is_needed = |topic: &str, key: &str| {
-            [CLEANUP_POLICY, RETENTION_MS, MESSAGE_BYTES_MAX].contains(&key)
+            key == RETENTION_MS
+                || RECORD_SETTINGS.contains(&key)
                 || seed.topics.get(topic).is_some_and(|topic| topic.settings.values.contains_key(key))
         };
         let mut steps = TopicSteps { live: read_topics(target, &names, is_needed).await?, ..TopicSteps::default() };
@@ -146,13 +148,14 @@ impl TopicSteps {
             );
             summary.conflicts.push(topic.settings.blame(REPLICATION_FACTOR, &why));
         }
+        add_warnings(name, &topic.settings, settings, summary);
         let resource = ConfigResource::Topic(name.to_owned());
         let prunes = target.options.prunes(ResourceKind::Settings);
         let is_kept = |it: &ConfigDescription| match (it.effective.name.as_str(), it.effective.value.as_deref()) {
             // Loading the records may have set this value.
             (RETENTION_MS, Some("-1")) => topic.records.is_some() || topic.skips_records,
             // The controller copies this from the brokers, and only an explicit value may end the encryption.
-            ("ottla.encrypt", Some("true")) => true,
+            (ENCRYPT, Some("true")) => true,
             _ => false,
         };
         let diff = topic.settings.diff(&resource, settings, prunes, is_kept, summary);
@@ -190,6 +193,20 @@ impl TopicSteps {
             }
         }
         Ok(())
+    }
+}
+
+/// Warns if the file ends the encryption of a topic, or does not show that its delivery is paused.
+fn add_warnings(name: &str, file: &SettingsFile, live: &[ConfigDescription], summary: &mut PlanSummary) {
+    if is_enabled(live, ENCRYPT) && file.value(ENCRYPT).is_some_and(|value| value.eq_ignore_ascii_case("false")) {
+        let why = format!("{ENCRYPT}=false turns off encryption for topic {name}: new records are stored unencrypted");
+        summary.warnings.push(file.blame(ENCRYPT, &why));
+    }
+    if is_enabled(live, DELAY_PAUSED) && file.value(DELAY_PAUSED).is_none() {
+        summary.warnings.push(format!(
+            "the delivery from topic {name} is paused, and stays paused. To resume it, run `ottla topics \
+             resume-delivery {name}`"
+        ));
     }
 }
 
@@ -231,7 +248,7 @@ pub(super) async fn check_listing(target: &ApplyTarget<'_>, listed: BTreeSet<&st
     let unlisted = stored.iter().map(String::as_str).filter(|it| !listed.contains(it) && !target.options.excludes(it));
     match &denied_topics(&target.client, &Vec::from_iter(unlisted)).await?[..] {
         [] => Ok(()),
-        denied => Err(ApplyError(format!(
+        denied => Err(ApplyError::from(format!(
             "the list of topics is incomplete: you are not authorized to describe {}, such as {}. Use a principal with \
              Describe on all topics, or omit them with --exclude",
             counted(denied.len(), "topic"),
