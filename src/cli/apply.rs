@@ -18,7 +18,7 @@ use ottla_base::env::Env;
 use ottla_base::phrases::{counted, grouped, printable};
 use ottla_tools::migrate::WholeNamePattern;
 use ottla_tools::records::SchemaLoader;
-use ottla_tools::seed::{Action, ApplyOptions, ApplyTarget, Change, Plan, PlanSummary, ResourceKind, Seed};
+use ottla_tools::seed::{Action, ApplyOptions, ApplyPlan, ApplyTarget, Change, ManagedKind, PlanSummary, Seed};
 
 const DRIFT: u8 = 3;
 const UNMANAGED_SHOWN_MAX: usize = 10;
@@ -54,8 +54,8 @@ pub(super) struct ApplyArgs {
     /// Delete what the files lack: everything, or these kinds. `settings` are those of the topics and groups that have
     /// a file. A kind without any file is left alone, and so are subjects.
     #[arg(long, value_name = "KIND,...", num_args = 0..=1, require_equals = true, value_delimiter = ',')]
-    #[arg(value_parser = kinds(&ResourceKind::PRUNABLE))]
-    prune: Option<Vec<ResourceKind>>,
+    #[arg(value_parser = kinds(&ManagedKind::PRUNABLE))]
+    prune: Option<Vec<ManagedKind>>,
 
     /// Allow deleting these topics, or making their retention or cleanup policy stricter.
     #[arg(long, value_name = "TOPIC,...", value_delimiter = ',')]
@@ -66,8 +66,8 @@ pub(super) struct ApplyArgs {
     exclude: Vec<WholeNamePattern>,
 
     /// Do not apply the files of these kinds.
-    #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = kinds(&ResourceKind::SKIPPABLE))]
-    skip: Vec<ResourceKind>,
+    #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = kinds(&ManagedKind::SKIPPABLE))]
+    skip: Vec<ManagedKind>,
 
     /// Change the ACLs even if that may take away your own permission to change ACLs.
     #[arg(long)]
@@ -133,7 +133,7 @@ impl ApplyArgs {
             prune: self
                 .prune
                 .as_deref()
-                .map_or(&[], |kinds| if kinds.is_empty() { &ResourceKind::PRUNABLE } else { kinds }),
+                .map_or(&[], |kinds| if kinds.is_empty() { &ManagedKind::PRUNABLE } else { kinds }),
             exclude: &self.exclude,
             delete_records: &self.delete_records,
             principal: self.client.properties()?.principal(),
@@ -142,7 +142,7 @@ impl ApplyArgs {
         };
         let progress = StepProgress::new(env, "apply");
         let target = ApplyTarget { client, schemas, options, progress: &|step| progress.show(step), warn };
-        let planned = Plan::new(seed, &target).await;
+        let planned = ApplyPlan::new(seed, &target).await;
         progress.erase();
         let mut plan = planned.map_err(|why| format!("{why}\nNothing was changed."))?;
         plan.summary.warnings.iter().for_each(|warning| warn(warning));
@@ -161,7 +161,7 @@ impl ApplyArgs {
         outcome.map(|()| if self.dry_run && summary.has_drift() { DRIFT.into() } else { ExitCode::SUCCESS })
     }
 
-    async fn execute(&self, plan: &Plan<'_>) -> Result<(), String> {
+    async fn execute(&self, plan: &ApplyPlan<'_>) -> Result<(), String> {
         let PlanSummary { changes, conflicts, .. } = &plan.summary;
         if let Some(first) = conflicts.first() {
             return Err(format!("nothing was changed, because of {}: {first}", counted(conflicts.len(), "conflict")));
@@ -196,7 +196,7 @@ impl StepProgress<'_> {
 }
 
 /// Parses the name of one of these kinds.
-pub(super) fn kinds(allowed: &'static [ResourceKind]) -> impl TypedValueParser<Value = ResourceKind> {
+pub(super) fn kinds(allowed: &'static [ManagedKind]) -> impl TypedValueParser<Value = ManagedKind> {
     let names = PossibleValuesParser::new(allowed.iter().map(|kind| kind.name()));
     names.try_map(move |name| allowed.iter().copied().find(|kind| kind.name() == name).ok_or("unknown kind"))
 }

@@ -18,7 +18,7 @@ use ottla_base::phrases::printable;
 use ottla_broker::principal::Principal;
 use ottla_client::{KafkaClient, RetryPolicy};
 use ottla_server::Server;
-use ottla_tools::seed::{ApplyMode, ApplyOptions, ApplyTarget, Plan, PlanSummary, Seed};
+use ottla_tools::seed::{ApplyMode, ApplyOptions, ApplyPlan, ApplyTarget, PlanSummary, Seed};
 
 const CLIENT_ID: &str = "ottla-apply";
 /// The other brokers, or the schema registry, may still be starting.
@@ -78,7 +78,7 @@ async fn attempt(
     let schemas = RecordRegistryArgs { registry_url: None }.schemas(&ClientArgs::default(), client).await?;
     let options = ApplyOptions { mode: ApplyMode::Startup { created }, ..ApplyOptions::default() };
     let target = ApplyTarget { client: client.clone(), schemas, options, progress: &|_| {}, warn: log_warning };
-    let plan = Plan::new(seed, &target).await?;
+    let plan = ApplyPlan::new(seed, &target).await?;
     plan.summary.warnings.iter().for_each(|warning| log_warning(warning));
     if plan.summary.conflicts.is_empty() {
         plan.execute().await?;

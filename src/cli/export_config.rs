@@ -13,15 +13,15 @@ use super::registry_access::RecordRegistryArgs;
 use super::streaming::warn;
 use ottla_base::phrases::{grouped, printable};
 use ottla_tools::migrate::WholeNamePattern;
-use ottla_tools::seed::{ApplyOptions, ApplyTarget, ResourceKind, SeedExport};
+use ottla_tools::seed::{ApplyOptions, ApplyTarget, ManagedKind, SeedExport};
 
-const KINDS: [ResourceKind; 6] = [
-    ResourceKind::Topics,
-    ResourceKind::Groups,
-    ResourceKind::Schemas,
-    ResourceKind::Acls,
-    ResourceKind::Quotas,
-    ResourceKind::Policies,
+const KINDS: [ManagedKind; 6] = [
+    ManagedKind::Topics,
+    ManagedKind::Groups,
+    ManagedKind::Schemas,
+    ManagedKind::Acls,
+    ManagedKind::Quotas,
+    ManagedKind::Policies,
 ];
 
 /// Write a cluster's topics, group settings, schemas, ACLs, quotas and policies to files for `ottla apply`.
@@ -48,7 +48,7 @@ pub(super) struct ExportConfigArgs {
 
     /// Omit these kinds.
     #[arg(long, value_name = "KIND,...", value_delimiter = ',', value_parser = kinds(&KINDS))]
-    skip: Vec<ResourceKind>,
+    skip: Vec<ManagedKind>,
 
     /// Print the number of each kind, and the warnings, as JSON.
     #[arg(long)]

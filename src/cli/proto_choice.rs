@@ -8,7 +8,7 @@ use super::read_text;
 use super::streaming::warn;
 use ottla_schemas::Referenced;
 use ottla_tools::proto_imports::find_imports;
-use ottla_tools::records::{KeyOrValue, ProtoDecoder, SchemaLoader};
+use ottla_tools::records::{BareProtoDecoder, KeyOrValue, SchemaLoader};
 
 const HEADING: &str = "Protobuf without a schema ID";
 const ALTERNATIVES_LISTED_MAX: usize = 10;
@@ -65,7 +65,7 @@ impl ProtoChoiceArgs {
         &self,
         schemas: &SchemaLoader,
         topics: &[&str],
-    ) -> Result<[Option<ProtoDecoder>; 2], String> {
+    ) -> Result<[Option<BareProtoDecoder>; 2], String> {
         let [key, value] = self.choices();
         Ok([key.decoder(schemas, topics).await?, value.decoder(schemas, topics).await?])
     }
@@ -95,7 +95,7 @@ impl PartChoice<'_> {
         self.file.is_some() || self.subject.is_some() || self.version.is_some() || self.message.is_some()
     }
 
-    async fn decoder(&self, schemas: &SchemaLoader, topics: &[&str]) -> Result<Option<ProtoDecoder>, String> {
+    async fn decoder(&self, schemas: &SchemaLoader, topics: &[&str]) -> Result<Option<BareProtoDecoder>, String> {
         let flag = if self.part == KeyOrValue::Key { "--key-" } else { "--" };
         let decoder = match (self.file, self.subject, topics) {
             _ if !self.is_used() => return Ok(None),
@@ -114,17 +114,17 @@ impl PartChoice<'_> {
         Ok(Some(decoder))
     }
 
-    fn load_file(&self, file: &Path) -> Result<ProtoDecoder, String> {
+    fn load_file(&self, file: &Path) -> Result<BareProtoDecoder, String> {
         let text = read_text(file)?;
         let imports = find_imports(file, &text, &[], read_text)?;
         let imports =
             Vec::from_iter(imports.iter().map(|import| Referenced { name: &import.name, text: &import.text }));
-        ProtoDecoder::of_file(&text, &imports, self.message).map_err(|why| format!("{}: {why}", file.display()))
+        BareProtoDecoder::of_file(&text, &imports, self.message).map_err(|why| format!("{}: {why}", file.display()))
     }
 
-    async fn load_subject(&self, schemas: &SchemaLoader, subject: &str) -> Result<ProtoDecoder, String> {
+    async fn load_subject(&self, schemas: &SchemaLoader, subject: &str) -> Result<BareProtoDecoder, String> {
         let missing = || format!("subject {subject} does not exist; list subjects with `ottla schemas list`");
         let schema = schemas.of_subject(subject, self.version).await?.ok_or_else(missing)?;
-        ProtoDecoder::new(&schema.parsed, self.message).map_err(|why| format!("subject {subject}: {why}"))
+        BareProtoDecoder::new(&schema.parsed, self.message).map_err(|why| format!("subject {subject}: {why}"))
     }
 }

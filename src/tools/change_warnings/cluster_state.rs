@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use futures_util::future::join_all;
 
-use super::PlannedChange;
+use super::warning::PlannedChange;
 use ottla_base::error::ErrorCode;
 use ottla_base::ids::BrokerId;
 use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, ConfigSource, ConfigValue, KafkaClient};
@@ -22,24 +22,24 @@ pub(super) const RETENTION_KEYS: [&str; 5] =
 const TOPICS_PER_REQUEST: usize = 500;
 
 /// New values by the name of the setting. `None` removes the value.
-pub(super) type SettingChanges = BTreeMap<String, Option<String>>;
+pub(super) type AlteredSettings = BTreeMap<String, Option<String>>;
 
 /// Everything that is planned for one topic.
 #[derive(Default)]
-pub(super) struct TopicChanges {
+pub(super) struct PlannedTopic {
     pub is_created: bool,
     pub is_deleted: bool,
     pub partitions: Option<usize>,
-    pub settings: SettingChanges,
+    pub settings: AlteredSettings,
 }
 
 /// Everything that is planned.
 #[derive(Default)]
-pub(super) struct Plan {
-    pub topics: BTreeMap<String, TopicChanges>,
-    pub groups: BTreeMap<String, SettingChanges>,
+pub(super) struct ChangeSet {
+    pub topics: BTreeMap<String, PlannedTopic>,
+    pub groups: BTreeMap<String, AlteredSettings>,
     /// `None` stands for the defaults of all brokers.
-    pub brokers: BTreeMap<Option<BrokerId>, SettingChanges>,
+    pub brokers: BTreeMap<Option<BrokerId>, AlteredSettings>,
 }
 
 /// The values that one broker has for its settings, from all sources.
@@ -50,7 +50,7 @@ pub(super) struct BrokerValues {
 
 pub(super) struct ClusterState {
     pub client: KafkaClient,
-    pub plan: Plan,
+    pub plan: ChangeSet,
     /// The current partition counts; 0 for a topic that does not exist.
     pub partitions: BTreeMap<String, usize>,
     /// Only the settings that warnings depend on.
@@ -62,7 +62,7 @@ impl ClusterState {
     pub(super) async fn new(client: KafkaClient, changes: &[PlannedChange]) -> ClusterState {
         let mut cluster = ClusterState {
             client,
-            plan: Plan::default(),
+            plan: ChangeSet::default(),
             partitions: BTreeMap::new(),
             settings: BTreeMap::new(),
             brokers: Vec::new(),
@@ -136,7 +136,7 @@ impl ClusterState {
     }
 }
 
-impl Plan {
+impl ChangeSet {
     pub(super) fn add(&mut self, change: &PlannedChange) {
         let pair = |change: &ConfigChange| (change.name.clone(), change.value.as_ref().map(|it| it.trim().to_owned()));
         match change {
@@ -197,7 +197,7 @@ impl BrokerValues {
     }
 
     /// The value of `key` from its strongest source, once `plan` is applied.
-    pub(super) fn value<'a>(&'a self, key: &str, plan: &'a Plan) -> Option<&'a str> {
+    pub(super) fn value<'a>(&'a self, key: &str, plan: &'a ChangeSet) -> Option<&'a str> {
         let sources = [ConfigSource::Broker, ConfigSource::BrokerDefaults, ConfigSource::Static, ConfigSource::Default];
         sources.into_iter().find_map(|source| {
             let changes = match source {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use futures_util::future::join_all;
 
 use super::cluster_state::{ClusterState, REMOTE_STORAGE, is_true};
-use super::{ChangeWarning, WarningKind};
+use super::warning::{ChangeWarning, WarningKind};
 use ottla_base::ids::Offset;
 use ottla_base::phrases::{byte_size, counted, grouped, time_span};
 use ottla_client::{EARLIEST, KafkaClient, LATEST, PartitionName, Visible};
@@ -31,7 +31,7 @@ pub(super) struct StricterLimits {
     pub drops_tier: bool,
 }
 
-type Offsets = BTreeMap<PartitionName, Offset>;
+type PartitionOffsetMap = BTreeMap<PartitionName, Offset>;
 
 /// The part of a topic that a limit deletes.
 #[derive(Clone, Copy, Default)]
@@ -63,7 +63,7 @@ pub(super) async fn warnings(
     let mut oversized = oversized_topics(&cluster.client, topics).await;
     let mut warnings = Vec::new();
     for (topic, limits) in topics {
-        let count = |first_kept: &Offsets| {
+        let count = |first_kept: &PartitionOffsetMap| {
             let mut count = Count::default();
             for name in partitions(cluster, topic) {
                 let (Some(start), Some(end)) = (starts.get(&name), ends.get(&name)) else { continue };
@@ -206,7 +206,7 @@ async fn offsets(
     cluster: &ClusterState,
     topics: &BTreeMap<String, StricterLimits>,
     time: impl Fn(&StricterLimits) -> Option<i64>,
-) -> Offsets {
+) -> PartitionOffsetMap {
     let mut times = BTreeMap::new();
     for (topic, limits) in topics {
         if let Some(time) = time(limits) {
@@ -214,7 +214,7 @@ async fn offsets(
         }
     }
     if times.is_empty() {
-        return Offsets::new();
+        return PartitionOffsetMap::new();
     }
     let listed = cluster.client.offsets_at(&times, Visible::Everything).await;
     listed.into_iter().filter_map(|(name, offset)| Some((name, offset.ok()?))).collect()

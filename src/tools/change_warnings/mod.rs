@@ -9,66 +9,21 @@ mod cluster_state;
 mod deleted_records;
 mod retention;
 mod topic_references;
+mod warning;
 
-use std::fmt;
 use std::time::Duration;
 
 use futures_util::future::BoxFuture;
 
 use cluster_state::ClusterState;
-use ottla_client::{ConfigChange, ConfigResource, KafkaClient, RetryPolicy, TopicPlan};
+use ottla_client::{KafkaClient, RetryPolicy};
 
 pub use retention::inherited_value;
+pub use warning::{ChangeWarning, PlannedChange, WarningKind};
 
 /// An offline partition delays a change by about this long, instead of by the client's minute of retries.
 const RETRIES: RetryPolicy = RetryPolicy { timeout: Duration::from_secs(2), ..RetryPolicy::DEFAULT };
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(10);
-
-/// A change that is about to be made. Values are as the broker takes them, without units.
-#[derive(Clone, Debug)]
-pub enum PlannedChange {
-    /// Ignored if the topic already exists.
-    CreateTopic(TopicPlan),
-    /// Raises the partition count of a topic to `total`.
-    AddPartitions {
-        topic: String,
-        total: i32,
-    },
-    DeleteTopic(String),
-    /// Sets or removes settings of a topic, a group, a broker or all brokers.
-    AlterConfigs(ConfigResource, Vec<ConfigChange>),
-}
-
-/// An effect of a change that its author may not intend.
-#[derive(Clone, PartialEq, Eq, Debug)]
-pub struct ChangeWarning {
-    pub kind: WarningKind,
-    /// The topic that loses records, or that is missing or cannot serve.
-    pub topic: String,
-    /// At most this many records are deleted at once. `None` if that is unknown, or the warning is not about records.
-    pub records: Option<u64>,
-    /// Begins in lower case, names the topic, and has no final full stop. May contain text that clients chose.
-    pub problem: String,
-    /// Sentences without the final full stop.
-    pub remedy: String,
-    /// True if a command on a terminal should ask before it makes the change.
-    pub needs_confirmation: bool,
-}
-
-/// What a [`ChangeWarning`] is about, the most serious first.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
-pub enum WarningKind {
-    /// Stored records are deleted at once, or may be, because they could not be counted.
-    DeletesRecords,
-    /// A delay target or a dead-letter topic is missing or cannot serve.
-    UnusableTopic,
-    /// The retention is so short that it probably is a number of days or seconds without its unit.
-    ImplausibleRetention,
-    /// The effect is unknown, for example because a permission is missing.
-    Unchecked,
-    /// Retention becomes stricter, but deletes nothing yet. Commands do not print this.
-    ShortensRetention,
-}
 
 /// The warnings about making all `changes`, the most serious first. Sends no request for changes that cannot have any.
 pub fn change_warnings<'a>(client: &KafkaClient, changes: &'a [PlannedChange]) -> BoxFuture<'a, Vec<ChangeWarning>> {
@@ -81,24 +36,4 @@ pub fn change_warnings<'a>(client: &KafkaClient, changes: &'a [PlannedChange]) -
         warnings.sort_by_key(|warning| warning.kind);
         warnings
     })
-}
-
-impl ChangeWarning {
-    fn new(kind: WarningKind, topic: &str, problem: String, remedy: impl Into<String>) -> ChangeWarning {
-        let needs_confirmation = kind != WarningKind::ShortensRetention;
-        ChangeWarning {
-            kind,
-            topic: topic.to_owned(),
-            records: None,
-            problem,
-            remedy: remedy.into(),
-            needs_confirmation,
-        }
-    }
-}
-
-impl fmt::Display for ChangeWarning {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}. {}", self.problem, self.remedy)
-    }
 }

@@ -3,10 +3,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::cluster_state::{
-    BrokerValues, ClusterState, DELETE_ON_DISABLE, Plan, REMOTE_STORAGE, RETENTION_KEYS, is_true,
+    BrokerValues, ChangeSet, ClusterState, DELETE_ON_DISABLE, REMOTE_STORAGE, RETENTION_KEYS, is_true,
 };
 use super::deleted_records::{self, StricterLimits, lacks_unit, unit_hint};
-use super::{ChangeWarning, WarningKind};
+use super::warning::{ChangeWarning, WarningKind};
 use ottla_client::migration::stored_topics;
 use ottla_client::{ConfigDescription, ConfigSource, KafkaClient};
 use ottla_config::topic_row;
@@ -28,8 +28,8 @@ struct RetentionLimits {
 /// if that depends on broker settings that the client may not describe.
 pub async fn inherited_value(client: &KafkaClient, config: &ConfigDescription) -> Option<String> {
     let key = &config.effective.name;
-    match inherited(key, &BrokerValues::of_topic(std::slice::from_ref(config)), &Plan::default()) {
-        None => inherited(key, BrokerValues::of_all(client).await.first()?, &Plan::default()),
+    match inherited(key, &BrokerValues::of_topic(std::slice::from_ref(config)), &ChangeSet::default()) {
+        None => inherited(key, BrokerValues::of_all(client).await.first()?, &ChangeSet::default()),
         known => known,
     }
 }
@@ -110,12 +110,12 @@ fn stricter_limits(cluster: &ClusterState, topic: &str) -> Option<StricterLimits
     let configs = cluster.settings.get(topic)?;
     let own = [BrokerValues::of_topic(configs)];
     let brokers = if cluster.brokers.is_empty() { own.as_slice() } else { cluster.brokers.as_slice() };
-    let unchanged = Plan::default();
+    let unchanged = ChangeSet::default();
     let drops_tier = is_true(cluster.current(topic, REMOTE_STORAGE))
         && !is_true(cluster.planned(topic, REMOTE_STORAGE))
         && is_true(cluster.planned(topic, DELETE_ON_DISABLE));
     brokers.iter().find_map(|broker| {
-        let limits = |plan: &Plan| {
+        let limits = |plan: &ChangeSet| {
             RetentionLimits::of(|key| {
                 let current = &configs.iter().find(|config| config.effective.name == key)?.effective;
                 let follows_default = current.source != ConfigSource::Topic && changes_default(&cluster.plan, key);
@@ -154,12 +154,12 @@ fn implausible_retentions(cluster: &ClusterState, others: &[ChangeWarning]) -> V
 }
 
 /// True if the plan changes a broker setting that the topic setting `key` inherits from.
-fn changes_default(plan: &Plan, key: &str) -> bool {
+fn changes_default(plan: &ChangeSet, key: &str) -> bool {
     topic_row(key).is_some_and(|row| row.synonyms.iter().any(|(name, _)| plan.changes_broker_setting(name)))
 }
 
 /// `None` if `broker` has only a topic's synonyms, which omit `log.retention.hours` and `log.retention.minutes`.
-fn inherited(key: &str, broker: &BrokerValues, plan: &Plan) -> Option<String> {
+fn inherited(key: &str, broker: &BrokerValues, plan: &ChangeSet) -> Option<String> {
     let row = topic_row(key)?;
     let of_broker = row.synonyms.iter().find_map(|(name, unit_ms)| match (broker.value(name, plan)?, *unit_ms) {
         (text, 1) => Some(text.to_owned()),
@@ -233,7 +233,7 @@ mod tests {
         ];
         let broker = BrokerValues { id: Some(BrokerId(1)), values };
         let after = |resource, text: Option<&str>| {
-            let mut plan = Plan::default();
+            let mut plan = ChangeSet::default();
             let change = ConfigChange { name: "log.retention.ms".into(), value: text.map(str::to_owned) };
             plan.add(&PlannedChange::AlterConfigs(resource, vec![change]));
             inherited("retention.ms", &broker, &plan).unwrap()

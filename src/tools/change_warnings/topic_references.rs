@@ -5,8 +5,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::cluster_state::{ClusterState, DEAD_LETTERS_ENABLE, TopicChanges, is_true};
-use super::{ChangeWarning, WarningKind};
+use super::cluster_state::{ClusterState, DEAD_LETTERS_ENABLE, PlannedTopic, is_true};
+use super::warning::{ChangeWarning, WarningKind};
 use crate::delay_routes::routes_involving;
 use ottla_base::phrases::{counted, shell_word};
 use ottla_client::facts::delay_overview;
@@ -41,7 +41,7 @@ pub(super) async fn delay_warnings(cluster: &mut ClusterState) -> Vec<ChangeWarn
     }
     let ends = BTreeSet::from_iter(routes.keys().chain(routes.values()).cloned());
     cluster.load_partitions(&ends).await;
-    let has_default_size = |changes: &TopicChanges| changes.is_created && changes.partitions.is_none();
+    let has_default_size = |changes: &PlannedTopic| changes.is_created && changes.partitions.is_none();
     if ends.iter().any(|topic| cluster.plan.topics.get(topic).is_some_and(has_default_size)) {
         cluster.load_brokers().await;
     }
@@ -50,7 +50,7 @@ pub(super) async fn delay_warnings(cluster: &mut ClusterState) -> Vec<ChangeWarn
 }
 
 pub(super) async fn dead_letter_warnings(cluster: &mut ClusterState) -> Vec<ChangeWarning> {
-    let may_not_serve = |changes: &TopicChanges| match changes.settings.get(DEAD_LETTERS_ENABLE) {
+    let may_not_serve = |changes: &PlannedTopic| match changes.settings.get(DEAD_LETTERS_ENABLE) {
         Some(value) => changes.is_deleted || !is_true(value.as_deref()),
         None => changes.is_deleted || changes.is_created,
     };
@@ -213,14 +213,14 @@ fn failed_lookup(what: &str, error: &ClientError) -> Option<ChangeWarning> {
 /// The partition count after the changes; 0 if the topic will not exist, and `None` if that is unknown.
 fn planned_partitions(cluster: &ClusterState, topic: &str) -> Option<usize> {
     match cluster.plan.topics.get(topic) {
-        Some(TopicChanges { is_deleted: true, .. }) => Some(0),
-        Some(TopicChanges { partitions: Some(count), .. }) => Some(*count),
-        Some(TopicChanges { is_created: true, .. }) => cluster.planned_for_brokers("num.partitions")?.parse().ok(),
+        Some(PlannedTopic { is_deleted: true, .. }) => Some(0),
+        Some(PlannedTopic { partitions: Some(count), .. }) => Some(*count),
+        Some(PlannedTopic { is_created: true, .. }) => cluster.planned_for_brokers("num.partitions")?.parse().ok(),
         _ => cluster.partitions.get(topic).copied(),
     }
 }
 
-fn changes_partitions(changes: &TopicChanges) -> bool {
+fn changes_partitions(changes: &PlannedTopic) -> bool {
     changes.is_created || changes.is_deleted || changes.partitions.is_some()
 }
 

@@ -10,7 +10,7 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::filter::{KeyOrValue, RecordCondition, field_path};
 use super::json_text::any_at;
-use super::proto_decoder::{ProtoDecoder, is_binary};
+use super::proto_decoder::{BareProtoDecoder, is_binary};
 use super::record::ShownRecord;
 use super::schema_loader::{LoadedSchema, STEPS_MAX, SchemaLoadFailure, SchemaLoader};
 use ottla_base::env::Env;
@@ -34,7 +34,7 @@ pub struct RecordView {
     pub decodes: [bool; 2],
     pub style: JsonStyle,
     /// For keys and values without a schema ID.
-    pub proto_decoders: [Option<ProtoDecoder>; 2],
+    pub proto_decoders: [Option<BareProtoDecoder>; 2],
     /// All of them must hold.
     conditions: Vec<RecordCondition>,
     /// For each condition, the number of records that lacked its field; `None` once the field was seen or reported.

@@ -59,7 +59,7 @@ pub use position::LogPosition;
 pub use printer::{PrintFormat, RecordPrinter};
 pub use producer::{ProduceFailure, RefusalReport, TopicProducer, created_topic};
 pub use producing::{LineHandling, produce_lines};
-pub use proto_decoder::{ProtoDecoder, is_binary};
+pub use proto_decoder::{BareProtoDecoder, is_binary};
 pub use ranges::{RangePlan, RangeStart};
 pub use record::{OutgoingRecord, ShownRecord};
 pub use schema_loader::{LoadedSchema, SchemaLoadFailure, SchemaLoader, check_rules, id_in};

@@ -6,7 +6,7 @@
 use std::cmp::Ordering;
 use std::fmt;
 
-use super::scalar::{NANOS_PER_MS, Scalar, period_end_nanos, starts_with_year, time_nanos};
+use super::scalar::{NANOS_PER_MS, TypedValue, period_end_nanos, starts_with_year, time_nanos};
 use crate::quantities::{parse_count, parse_span_ms};
 use ottla_base::ids::WallMillis;
 
@@ -21,7 +21,7 @@ pub struct Operand {
     /// With its quotes, if it has any.
     typed: String,
     text: String,
-    meaning: Scalar,
+    meaning: TypedValue,
     /// The last nanosecond of a date or a month, which equals every time within it.
     period_end: Option<i128>,
 }
@@ -62,8 +62,8 @@ impl Operand {
     pub(super) fn parse(typed: &str, now_ms: WallMillis) -> Operand {
         let text = inside_quotes(typed).unwrap_or(typed);
         let meaning = match relative_time(text, now_ms) {
-            Some(ms) => Scalar::Time(i128::from(ms) * NANOS_PER_MS),
-            None => Scalar::of(text),
+            Some(ms) => TypedValue::Time(i128::from(ms) * NANOS_PER_MS),
+            None => TypedValue::of(text),
         };
         Operand {
             typed: typed.to_owned(),
@@ -87,9 +87,9 @@ impl Operand {
             && text.trim_start_matches(['-', '+']).chars().all(|c| c.is_ascii_digit() || c == '.' || is_separator(c));
         let is_date_like = starts_with_year(text) && text.as_bytes().get(7) == Some(&b'-');
         let problem = match self.meaning {
-            Scalar::Text if self.is_quoted() => return Ok(()),
-            Scalar::Text if is_number_like => format!("the number {text} is ambiguous: write {NUMBER_EXAMPLES}"),
-            Scalar::Text if is_date_like => format!("{text} is not a valid time: write {TIME_EXAMPLES}"),
+            TypedValue::Text if self.is_quoted() => return Ok(()),
+            TypedValue::Text if is_number_like => format!("the number {text} is ambiguous: write {NUMBER_EXAMPLES}"),
+            TypedValue::Text if is_date_like => format!("{text} is not a valid time: write {TIME_EXAMPLES}"),
             _ => return Ok(()),
         };
         Err(format!("{problem}. To compare it as text, put it in quotes"))
@@ -106,13 +106,15 @@ impl Operand {
             return Ok(Ordering::Equal);
         }
         let text = str::from_utf8(value.bytes).unwrap_or_default();
-        let meaning = Scalar::of(text);
+        let meaning = TypedValue::of(text);
         let as_text = || {
             let is_text = match (&meaning, &self.meaning) {
-                (Scalar::Text, Scalar::Text) => true,
+                (TypedValue::Text, TypedValue::Text) => true,
                 // A text that begins with a date is in the order of its date.
-                (Scalar::Text, Scalar::Time(_)) if starts_with_year(text) && starts_with_year(&self.text) => true,
-                (Scalar::Text | Scalar::Number(_), _) => self.is_quoted() && !value.is_json_number,
+                (TypedValue::Text, TypedValue::Time(_)) if starts_with_year(text) && starts_with_year(&self.text) => {
+                    true
+                }
+                (TypedValue::Text | TypedValue::Number(_), _) => self.is_quoted() && !value.is_json_number,
                 _ => false,
             };
             is_text.then(|| value.bytes.cmp(self.text.as_bytes()))
@@ -131,21 +133,21 @@ impl Operand {
             return Ok(false);
         }
         let text = str::from_utf8(value.bytes).unwrap_or_default();
-        let meaning = Scalar::of(text);
+        let meaning = TypedValue::of(text);
         match (&meaning, &self.meaning) {
-            (Scalar::Text, _) => return Ok(false),
-            (Scalar::Number(_), Scalar::Number(_)) if self.is_quoted() && !is_plain_decimal(&self.text) => {
+            (TypedValue::Text, _) => return Ok(false),
+            (TypedValue::Number(_), TypedValue::Number(_)) if self.is_quoted() && !is_plain_decimal(&self.text) => {
                 return Ok(false);
             }
-            (Scalar::Number(_), _) if value.is_json_number => {}
+            (TypedValue::Number(_), _) if value.is_json_number => {}
             // The postal code 01234 is not 1234, and the hash 12e3 is not 12000.
-            (Scalar::Number(_), Scalar::Number(_))
+            (TypedValue::Number(_), TypedValue::Number(_))
                 if self.is_quoted() || !is_plain_decimal(text) || !is_plain_decimal(&self.text) =>
             {
                 return Ok(false);
             }
             // Some identifiers are all digits, and others of the same kind are not.
-            (Scalar::Number(_), Scalar::Text) if self.check_ordered().is_ok() => return Ok(false),
+            (TypedValue::Number(_), TypedValue::Text) if self.check_ordered().is_ok() => return Ok(false),
             _ => {}
         }
         self.order_by_meaning(text, &meaning).map(Ordering::is_eq).ok_or_else(|| self.mismatch(value, &meaning))
@@ -159,29 +161,28 @@ impl Operand {
         bytes == self.text.as_bytes() || bytes == self.typed.as_bytes()
     }
 
-    fn order_by_meaning(&self, text: &str, meaning: &Scalar) -> Option<Ordering> {
+    fn order_by_meaning(&self, text: &str, meaning: &TypedValue) -> Option<Ordering> {
         let order_time = |time: i128, start: i128| time.cmp(&time.min(self.period_end.unwrap_or(start)).max(start));
         match (meaning, &self.meaning) {
-            (Scalar::Number(value), Scalar::Number(bound)) => Some(value.compare(bound)),
-            (Scalar::Time(value), Scalar::Time(bound)) | (Scalar::TimeOfDay(value), Scalar::TimeOfDay(bound)) => {
-                Some(order_time(*value, *bound))
-            }
-            (Scalar::Number(value), Scalar::Time(bound)) => Some(order_time(value.unix_nanos()?, *bound)),
-            (Scalar::Time(_), Scalar::Number(_)) if time_nanos(&format!("{}-01", self.text)).is_some() => {
+            (TypedValue::Number(value), TypedValue::Number(bound)) => Some(value.compare(bound)),
+            (TypedValue::Time(value), TypedValue::Time(bound))
+            | (TypedValue::TimeOfDay(value), TypedValue::TimeOfDay(bound)) => Some(order_time(*value, *bound)),
+            (TypedValue::Number(value), TypedValue::Time(bound)) => Some(order_time(value.unix_nanos()?, *bound)),
+            (TypedValue::Time(_), TypedValue::Number(_)) if time_nanos(&format!("{}-01", self.text)).is_some() => {
                 Some(text.trim_ascii().get(..4)?.cmp(&self.text))
             }
-            (Scalar::Time(value), Scalar::Number(bound)) => Some(value.cmp(&bound.unix_nanos()?)),
+            (TypedValue::Time(value), TypedValue::Number(bound)) => Some(value.cmp(&bound.unix_nanos()?)),
             _ => None,
         }
     }
 
-    fn mismatch(&self, value: ComparedValue<'_>, meaning: &Scalar) -> TypeMismatch {
+    fn mismatch(&self, value: ComparedValue<'_>, meaning: &TypedValue) -> TypeMismatch {
         let kind = match meaning {
-            Scalar::Number(_) if value.is_json_number => ValueKind::Number,
-            Scalar::Number(_) => ValueKind::NumberInText,
-            Scalar::Time(_) => ValueKind::Time,
-            Scalar::TimeOfDay(_) => ValueKind::TimeOfDay,
-            Scalar::Text => ValueKind::Text,
+            TypedValue::Number(_) if value.is_json_number => ValueKind::Number,
+            TypedValue::Number(_) => ValueKind::NumberInText,
+            TypedValue::Time(_) => ValueKind::Time,
+            TypedValue::TimeOfDay(_) => ValueKind::TimeOfDay,
+            TypedValue::Text => ValueKind::Text,
         };
         let front = String::from_utf8_lossy(&value.bytes[..value.bytes.len().min(4 * QUOTED_CHARS_MAX)]);
         TypeMismatch { operand: self.text.clone(), value: front.chars().take(QUOTED_CHARS_MAX).collect(), kind }

@@ -8,7 +8,7 @@ use ottla_schemas::{
 };
 
 /// One message type of a schema. Creating it needs a stack of [`ottla_schemas::STACK_BYTES`].
-pub struct ProtoDecoder {
+pub struct BareProtoDecoder {
     /// The full name of the message type.
     pub message: String,
     /// The full names of the schema's top-level message types.
@@ -25,13 +25,13 @@ pub fn is_binary(data: &[u8]) -> bool {
     has_string || data.iter().take(256).any(is_control) || str::from_utf8(data).is_err()
 }
 
-impl ProtoDecoder {
+impl BareProtoDecoder {
     /// Without a `message`, it takes the first in the schema.
-    pub fn new(schema: &ParsedSchema, message: Option<&str>) -> Result<ProtoDecoder, SchemaError> {
+    pub fn new(schema: &ParsedSchema, message: Option<&str>) -> Result<BareProtoDecoder, SchemaError> {
         let types = schema.message_types();
         let (_, first) = types.first().ok_or_else(|| SchemaError("it defines no Protobuf message type".into()))?;
         let indexes = message.map_or_else(|| Ok(first.clone()), |name| schema.message_named(name))?;
-        Ok(ProtoDecoder {
+        Ok(BareProtoDecoder {
             message: schema.record_name(&indexes).unwrap_or_default(),
             alternatives: types.into_iter().filter(|(_, indexes)| indexes.len() == 1).map(|(name, _)| name).collect(),
             indexes,
@@ -40,9 +40,13 @@ impl ProtoDecoder {
     }
 
     /// From the text of a `.proto` file, and the files that it imports.
-    pub fn of_file(text: &str, imports: &[Referenced<'_>], message: Option<&str>) -> Result<ProtoDecoder, SchemaError> {
+    pub fn of_file(
+        text: &str,
+        imports: &[Referenced<'_>],
+        message: Option<&str>,
+    ) -> Result<BareProtoDecoder, SchemaError> {
         let budget = &mut WorkBudget::new(WorkBudget::STEPS_DEFAULT);
-        ProtoDecoder::new(
+        BareProtoDecoder::new(
             &ParsedSchema::parse(SchemaType::Protobuf, text, imports, Strictness::Stored, budget)?,
             message,
         )
@@ -79,7 +83,7 @@ mod tests {
 
     fn decode(message: Option<&str>, data: &[u8]) -> Result<String, SchemaError> {
         let mut json = String::new();
-        let decoder = ProtoDecoder::of_file(FILE, &[], message)?;
+        let decoder = BareProtoDecoder::of_file(FILE, &[], message)?;
         decoder.decode(JsonStyle::Readable, data, &mut json, &mut WorkBudget::new(1000))?;
         Ok(json)
     }

@@ -14,7 +14,7 @@ const MS_PER_2000_YEARS: i64 = 5 * 146_097 * 86_400_000;
 
 /// The meaning of a text.
 #[derive(Clone, PartialEq, Eq, Debug)]
-pub(super) enum Scalar {
+pub(super) enum TypedValue {
     Number(ExactNumber),
     /// Nanoseconds since 1970.
     Time(i128),
@@ -31,16 +31,16 @@ pub(super) struct ExactNumber {
     digits: Vec<u8>,
 }
 
-impl Scalar {
-    pub fn of(text: &str) -> Scalar {
+impl TypedValue {
+    pub fn of(text: &str) -> TypedValue {
         let text = text.trim_ascii();
         if !text.starts_with(|first: char| first.is_ascii_digit() || "+-.".contains(first)) {
-            return Scalar::Text;
+            return TypedValue::Text;
         }
-        let number = ExactNumber::parse(text).map(Scalar::Number);
-        let time = || time_nanos(text).map(Scalar::Time);
-        let time_of_day = || time_of_day_nanos(text).map(Scalar::TimeOfDay);
-        number.or_else(time).or_else(time_of_day).unwrap_or(Scalar::Text)
+        let number = ExactNumber::parse(text).map(TypedValue::Number);
+        let time = || time_nanos(text).map(TypedValue::Time);
+        let time_of_day = || time_of_day_nanos(text).map(TypedValue::TimeOfDay);
+        number.or_else(time).or_else(time_of_day).unwrap_or(TypedValue::Text)
     }
 }
 

@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 
-use super::batches::Batches;
+use super::batches::BatchedRequests;
 use super::change::{Action, PlanSummary};
 use super::files::Seed;
 use super::lockout::{AuthorizerOutline, disabled_broker, governs_acls, locked_out};
 use super::names::ACLS;
 use super::settings::effective_value;
-use super::target::{ApplyError, ApplyMode, ApplyTarget, ResourceKind};
+use super::target::{ApplyError, ApplyMode, ApplyTarget, ManagedKind};
 use crate::access::{ALL_ACLS, AccessError, add_acls, operation_word, remove_acls, resource_phrase};
 use ottla_base::error::ErrorCode;
 use ottla_base::phrases::grouped;
@@ -30,7 +30,7 @@ pub(super) struct AclSteps {
 impl AclSteps {
     pub(super) async fn plan(
         seed: &Seed,
-        batches: &Batches<'_>,
+        batches: &BatchedRequests<'_>,
         summary: &mut PlanSummary,
     ) -> Result<AclSteps, ApplyError> {
         let ApplyTarget { client, options, .. } = batches.target;
@@ -49,7 +49,7 @@ impl AclSteps {
             summary.add(Action::Create, "acl", &acl.rule.principal, details(acl));
         }
         for acl in before.difference(acls) {
-            if summary.add_extra(options.prunes(ResourceKind::Acls), "acl", &acl.rule.principal, details(acl)) {
+            if summary.add_extra(options.prunes(ManagedKind::Acls), "acl", &acl.rule.principal, details(acl)) {
                 steps.delete.push(acl.clone());
             }
         }

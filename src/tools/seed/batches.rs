@@ -29,17 +29,17 @@ const TIMEOUT_MS: i32 = 25_000;
 const ERRORS_SHOWN_MAX: usize = 20;
 
 /// Sends batches to one cluster.
-pub(super) struct Batches<'a> {
+pub(super) struct BatchedRequests<'a> {
     pub target: &'a ApplyTarget<'a>,
     pub validate_only: bool,
 }
 
 /// A topic or a group, and the changes of its settings.
-pub(super) type SettingChanges = (ConfigResource, Vec<ConfigChange>);
+pub(super) type PendingSettings = (ConfigResource, Vec<ConfigChange>);
 /// The limits to set, and to remove if they are `None`.
 pub(super) type QuotaChanges = (QuotaOwner, Vec<(String, Option<f64>)>);
 
-impl Batches<'_> {
+impl BatchedRequests<'_> {
     pub(super) async fn create_topics(&self, plans: &[TopicPlan]) -> Result<Vec<Refusal>, ClientError> {
         let weight =
             |it: &TopicPlan| 1 + it.partitions.map_or(DEFAULT_PARTITIONS, |count| count as usize) + it.settings.len();
@@ -82,7 +82,7 @@ impl Batches<'_> {
         .await
     }
 
-    pub(super) async fn alter_settings(&self, resources: &[SettingChanges]) -> Result<Vec<Refusal>, ClientError> {
+    pub(super) async fn alter_settings(&self, resources: &[PendingSettings]) -> Result<Vec<Refusal>, ClientError> {
         const TOPIC: i8 = 2;
         const GROUP: i8 = 32;
         const SET: i8 = 0;
@@ -93,13 +93,13 @@ impl Batches<'_> {
                 .with_config_operation(if change.value.is_some() { SET } else { DELETE })
                 .with_value(change.value.as_deref().map(text))
         };
-        let resource = |(of, changes): &SettingChanges| {
+        let resource = |(of, changes): &PendingSettings| {
             AlterConfigsResource::default()
                 .with_resource_type(if matches!(of, ConfigResource::Group(_)) { GROUP } else { TOPIC })
                 .with_resource_name(text(&of.name()))
                 .with_configs(changes.iter().map(setting).collect())
         };
-        let weight = |resource: &SettingChanges| 1 + resource.1.len();
+        let weight = |resource: &PendingSettings| 1 + resource.1.len();
         self.each("settings", resources, weight, async |resources| {
             let request = IncrementalAlterConfigsRequest::default().with_validate_only(self.validate_only);
             let request = request.with_resources(resources.iter().map(resource).collect());

@@ -5,7 +5,7 @@
 
 use std::collections::BTreeMap;
 
-use super::batches::SettingChanges;
+use super::batches::PendingSettings;
 use super::change::PlanSummary;
 use super::settings::effective_value;
 use super::target::{ApplyError, ApplyTarget};
@@ -16,7 +16,7 @@ use ottla_config::queues::DELAY_TARGET;
 
 pub(super) async fn check_effects(
     topics: &TopicSteps,
-    groups: &[SettingChanges],
+    groups: &[PendingSettings],
     target: &ApplyTarget<'_>,
     summary: &mut PlanSummary,
 ) -> Result<(), ApplyError> {
@@ -79,7 +79,7 @@ async fn direct_losses(
     Ok(losses)
 }
 
-fn planned(topics: &TopicSteps, groups: &[SettingChanges]) -> Vec<PlannedChange> {
+fn planned(topics: &TopicSteps, groups: &[PendingSettings]) -> Vec<PlannedChange> {
     let mut changes = Vec::from_iter(topics.create.iter().cloned().map(PlannedChange::CreateTopic));
     changes.extend(topics.grow.iter().cloned().map(|(topic, total)| PlannedChange::AddPartitions { topic, total }));
     let settings = topics.alter.iter().chain(groups).cloned();

@@ -15,7 +15,7 @@ use super::groups::{list_groups, read_groups};
 use super::json_files::{ReferenceEntry, SubjectEntry};
 use super::names::{ACLS, GROUPS, POLICIES, QUOTAS, SUBJECTS, file_stem, is_ignored};
 use super::settings::{PARTITIONS, REPLICATION_FACTOR, is_enabled, own_settings};
-use super::target::{ApplyError, ApplyTarget, ResourceKind};
+use super::target::{ApplyError, ApplyTarget, ManagedKind};
 use super::topics::{check_listing, read_topics};
 use crate::access::{ALL_ACLS, AccessError, AclRecord};
 use crate::policies::ClusterPolicies;
@@ -50,17 +50,17 @@ impl SeedExport {
     }
 
     /// Reads everything but the kinds in `skipped`.
-    pub async fn read(target: &ApplyTarget<'_>, skipped: &[ResourceKind]) -> Result<SeedExport, ApplyError> {
+    pub async fn read(target: &ApplyTarget<'_>, skipped: &[ManagedKind]) -> Result<SeedExport, ApplyError> {
         let mut export = SeedExport::default();
-        for kind in ResourceKind::SKIPPABLE.into_iter().filter(|kind| !skipped.contains(kind)) {
+        for kind in ManagedKind::SKIPPABLE.into_iter().filter(|kind| !skipped.contains(kind)) {
             let count = match kind {
-                ResourceKind::Topics => Box::pin(export.add_topics(target)).await,
-                ResourceKind::Groups => Box::pin(export.add_groups(target)).await,
-                ResourceKind::Schemas => Box::pin(export.add_schemas(target)).await,
-                ResourceKind::Acls => Box::pin(export.add_acls(target)).await,
-                ResourceKind::Quotas => Box::pin(export.add_quotas(target)).await,
-                ResourceKind::Policies => Box::pin(export.add_policies(target)).await,
-                ResourceKind::Records | ResourceKind::Settings => continue,
+                ManagedKind::Topics => Box::pin(export.add_topics(target)).await,
+                ManagedKind::Groups => Box::pin(export.add_groups(target)).await,
+                ManagedKind::Schemas => Box::pin(export.add_schemas(target)).await,
+                ManagedKind::Acls => Box::pin(export.add_acls(target)).await,
+                ManagedKind::Quotas => Box::pin(export.add_quotas(target)).await,
+                ManagedKind::Policies => Box::pin(export.add_policies(target)).await,
+                ManagedKind::Records | ManagedKind::Settings => continue,
             };
             let name = kind.name();
             let failed = |why| format!("{why}\nNothing was written. To export without {name}, add --skip {name}");

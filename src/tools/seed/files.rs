@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use super::json_files::{SeedQuotas, SubjectEntry, parse_acls, parse_policies, parse_quotas, parse_subjects};
 use super::names::{ACLS, GROUPS, POLICIES, QUOTAS, SUBJECTS, is_ignored, name_of};
 use super::settings::{PARTITIONS, REPLICATION_FACTOR, SettingsFile};
-use super::target::ResourceKind;
+use super::target::ManagedKind;
 use crate::proto_imports::{find_imports, import_names};
 use crate::remote_registry::{DraftReference, SchemaDraft};
 use ottla_base::ids::check_topic_name;
@@ -90,20 +90,20 @@ impl Seed {
     }
 
     /// Forgets the files of one kind.
-    pub fn skip(&mut self, kind: ResourceKind) {
+    pub fn skip(&mut self, kind: ManagedKind) {
         match kind {
-            ResourceKind::Topics => self.topics.clear(),
-            ResourceKind::Records => {
+            ManagedKind::Topics => self.topics.clear(),
+            ManagedKind::Records => {
                 for topic in self.topics.values_mut() {
                     topic.skips_records |= topic.records.take().is_some();
                 }
             }
-            ResourceKind::Groups => self.groups = None,
-            ResourceKind::Schemas => self.schemas.clear(),
-            ResourceKind::Acls => self.acls = None,
-            ResourceKind::Quotas => self.quotas = None,
-            ResourceKind::Policies => self.policies = None,
-            ResourceKind::Settings => {}
+            ManagedKind::Groups => self.groups = None,
+            ManagedKind::Schemas => self.schemas.clear(),
+            ManagedKind::Acls => self.acls = None,
+            ManagedKind::Quotas => self.quotas = None,
+            ManagedKind::Policies => self.policies = None,
+            ManagedKind::Settings => {}
         }
     }
 

@@ -4,21 +4,21 @@
 
 use std::path::Path;
 
-use super::batches::SettingChanges;
+use super::batches::PendingSettings;
 use super::change::{Action, PlanSummary};
 use super::files::Seed;
 use super::settings::SettingsFile;
-use super::target::{ApplyError, ApplyMode, ApplyTarget, ResourceKind};
+use super::target::{ApplyError, ApplyMode, ApplyTarget, ManagedKind};
 use ottla_client::{ClientError, ConfigDescription, ConfigResource, KafkaClient, Refusal};
 
 pub(super) async fn compare_groups(
     seed: &Seed,
     target: &ApplyTarget<'_>,
     summary: &mut PlanSummary,
-) -> Result<Vec<SettingChanges>, ApplyError> {
+) -> Result<Vec<PendingSettings>, ApplyError> {
     let Some(files) = &seed.groups else { return Ok(Vec::new()) };
     let mut names = Vec::from_iter(files.keys().cloned());
-    let prunes_groups = target.options.prunes(ResourceKind::Groups);
+    let prunes_groups = target.options.prunes(ManagedKind::Groups);
     if target.options.mode == ApplyMode::Command {
         match list_groups(target).await {
             Ok(listed) => names.extend(listed.into_iter().filter(|name| !files.contains_key(name))),
@@ -30,7 +30,7 @@ pub(super) async fn compare_groups(
     let mut steps = Vec::new();
     for (name, live) in names.iter().zip(read_groups(&target.client, &names).await?) {
         let file = files.get(name);
-        let prunes = if file.is_some() { target.options.prunes(ResourceKind::Settings) } else { prunes_groups };
+        let prunes = if file.is_some() { target.options.prunes(ManagedKind::Settings) } else { prunes_groups };
         let live = match live {
             Ok(live) => live,
             Err(_) if file.is_none() && !prunes => continue,

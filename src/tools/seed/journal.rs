@@ -4,9 +4,9 @@ use std::fs::{self, File};
 use std::io::{ErrorKind, Write};
 use std::path::Path;
 
-pub(super) struct Journal<'a>(pub &'a Path);
+pub(super) struct ApplyJournal<'a>(pub &'a Path);
 
-impl Journal<'_> {
+impl ApplyJournal<'_> {
     /// The topic that an earlier run did not finish.
     pub(super) fn read(&self) -> Result<Option<String>, String> {
         match fs::read_to_string(self.0) {

@@ -7,8 +7,8 @@ use std::path::Path;
 use std::sync::Arc;
 
 use super::files::Seed;
-use super::journal::Journal;
-use super::plan::Plan;
+use super::journal::ApplyJournal;
+use super::plan::ApplyPlan;
 use super::records::until_listed;
 use super::target::{ApplyMode, ApplyOptions, ApplyTarget};
 use crate::records::SchemaLoader;
@@ -36,7 +36,7 @@ pub async fn load_seed(seed: &Seed, dev: &SeedTarget<'_>) -> Result<(), String> 
         progress: &|_| {},
         warn: dev.warn,
     };
-    let plan = Plan::new(seed, &target).await?;
+    let plan = ApplyPlan::new(seed, &target).await?;
     plan.summary.warnings.iter().for_each(|warning| (dev.warn)(warning));
     plan.execute().await?;
     let changes = &plan.summary.changes;
@@ -49,7 +49,7 @@ pub async fn load_seed(seed: &Seed, dev: &SeedTarget<'_>) -> Result<(), String> 
 
 impl SeedTarget<'_> {
     async fn settle_unfinished(&self, seed: &Seed) -> Result<(), String> {
-        let journal = Journal(self.journal);
+        let journal = ApplyJournal(self.journal);
         let Some(name) = journal.read()? else { return Ok(()) };
         if !name.is_empty() && self.client.topic(&name).await?.is_some() {
             if seed.topics.contains_key(&name) {

@@ -38,5 +38,5 @@ pub use change::{Action, Change, PlanSummary};
 pub use export::SeedExport;
 pub use files::Seed;
 pub use loading::{SeedTarget, load_seed};
-pub use plan::Plan;
-pub use target::{ApplyError, ApplyMode, ApplyOptions, ApplyTarget, ResourceKind};
+pub use plan::ApplyPlan;
+pub use target::{ApplyError, ApplyMode, ApplyOptions, ApplyTarget, ManagedKind};

@@ -6,7 +6,7 @@
 use std::time::Duration;
 
 use super::acls::AclSteps;
-use super::batches::{Batches, QuotaChanges, SettingChanges, fail_with};
+use super::batches::{BatchedRequests, PendingSettings, QuotaChanges, fail_with};
 use super::change::PlanSummary;
 use super::data_loss::check_effects;
 use super::files::Seed;
@@ -27,7 +27,7 @@ const PROPAGATION: RetryPolicy =
     RetryPolicy { backoff_min: Duration::from_millis(5), timeout: Duration::from_secs(60), ..RetryPolicy::DEFAULT };
 
 /// What is to be done to one cluster.
-pub struct Plan<'a> {
+pub struct ApplyPlan<'a> {
     pub summary: PlanSummary,
     seed: &'a Seed,
     target: &'a ApplyTarget<'a>,
@@ -41,14 +41,14 @@ pub struct Plan<'a> {
 struct MetadataSteps {
     policies: Option<PolicySteps>,
     topics: TopicSteps,
-    groups: Vec<SettingChanges>,
+    groups: Vec<PendingSettings>,
     quotas: Vec<QuotaChanges>,
 }
 
-impl<'a> Plan<'a> {
+impl<'a> ApplyPlan<'a> {
     /// Fails if a file is invalid, or if the cluster would reject a change.
-    pub async fn new(seed: &'a Seed, target: &'a ApplyTarget<'a>) -> Result<Plan<'a>, ApplyError> {
-        let batches = Batches { target, validate_only: true };
+    pub async fn new(seed: &'a Seed, target: &'a ApplyTarget<'a>) -> Result<ApplyPlan<'a>, ApplyError> {
+        let batches = BatchedRequests { target, validate_only: true };
         let mut summary = PlanSummary::default();
         let schemas = Box::pin(SchemaSteps::plan(seed, target, &mut summary)).await?;
         let mut metadata = Box::pin(MetadataSteps::compare(seed, target, &mut summary)).await?;
@@ -57,17 +57,17 @@ impl<'a> Plan<'a> {
         let acls = Box::pin(AclSteps::plan(seed, &batches, &mut summary)).await?;
         Box::pin(metadata.validate(seed, &batches, &mut summary)).await?;
         fail_with(std::mem::take(&mut summary.errors))?;
-        Ok(Plan { summary, seed, target, schemas, metadata, records, acls })
+        Ok(ApplyPlan { summary, seed, target, schemas, metadata, records, acls })
     }
 
     /// Makes the changes, and returns once a broker shows them. After an error, some of them may have been made.
     pub async fn execute(&self) -> Result<(), ApplyError> {
-        let Plan { seed, target, metadata, .. } = self;
+        let ApplyPlan { seed, target, metadata, .. } = self;
         fail_with(self.summary.conflicts.iter().cloned())?;
         if self.summary.changes.is_empty() {
             return Ok(());
         }
-        let batches = Batches { target, validate_only: false };
+        let batches = BatchedRequests { target, validate_only: false };
         Box::pin(self.schemas.execute(seed, target)).await?;
         if let Some(PolicySteps { current, next }) = &metadata.policies {
             Box::pin(current.replace(&target.client, next)).await.map_err(|why| seed.blame(POLICIES, &why))?;
@@ -113,7 +113,12 @@ impl MetadataSteps {
         })
     }
 
-    async fn validate(&self, seed: &Seed, batches: &Batches<'_>, summary: &mut PlanSummary) -> Result<(), ApplyError> {
+    async fn validate(
+        &self,
+        seed: &Seed,
+        batches: &BatchedRequests<'_>,
+        summary: &mut PlanSummary,
+    ) -> Result<(), ApplyError> {
         if self.policies.is_some()
             && let Err(error) = check_support(&batches.target.client).await
         {

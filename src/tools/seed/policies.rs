@@ -5,7 +5,7 @@ use serde_json::json;
 use super::change::{Action, PlanSummary};
 use super::files::Seed;
 use super::names::POLICIES;
-use super::target::{ApplyError, ApplyTarget, ResourceKind};
+use super::target::{ApplyError, ApplyTarget, ManagedKind};
 use crate::policies::ClusterPolicies;
 use ottla_config::topic_policies::{TopicPolicies, TopicPolicy};
 
@@ -33,7 +33,7 @@ pub(super) async fn compare_policies(
         }
     }
     for old in current.policies.all().iter().filter(|old| !policies.all().iter().any(|it| it.name == old.name)) {
-        if !summary.add_extra(target.options.prunes(ResourceKind::Policies), "policy", &old.name, meaning(old)) {
+        if !summary.add_extra(target.options.prunes(ManagedKind::Policies), "policy", &old.name, meaning(old)) {
             next.push(&old.definition);
         }
     }

@@ -6,7 +6,7 @@ use super::batches::QuotaChanges;
 use super::change::{Action, PlanSummary};
 use super::files::Seed;
 use super::names::QUOTAS;
-use super::target::{ApplyError, ApplyTarget, ResourceKind};
+use super::target::{ApplyError, ApplyTarget, ManagedKind};
 use ottla_client::Refusal;
 
 pub(super) async fn compare_quotas(
@@ -26,7 +26,7 @@ pub(super) async fn compare_quotas(
         summary.add(action, "quota", &owner.to_string(), vec![detail]);
         steps.entry(owner.clone()).or_default().push((key.clone(), Some(*limit)));
     }
-    let prunes = target.options.prunes(ResourceKind::Quotas);
+    let prunes = target.options.prunes(ManagedKind::Quotas);
     for (owner, limits) in &live {
         for (key, limit) in limits.iter().filter(|(key, _)| !quotas.contains_key(&(owner.clone(), (*key).clone()))) {
             if summary.add_extra(prunes, "quota", &owner.to_string(), vec![format!("{key}={limit}")]) {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use super::change::{Action, PlanSummary};
 use super::files::{Seed, SeedRecords, SeedTopic};
-use super::journal::Journal;
+use super::journal::ApplyJournal;
 use super::record_rules::{RecordRules, read_broker_settings};
 use super::schemas::{parse, schema_type};
 use super::settings::{CLEANUP_POLICY, RETENTION_MS, effective_value, has_policy};
@@ -97,7 +97,8 @@ impl RecordSteps {
         foreign: &BTreeSet<String>,
         target: &ApplyTarget<'_>,
     ) -> Result<(), ApplyError> {
-        let journal = if let ApplyMode::Dev { journal } = target.options.mode { Some(Journal(journal)) } else { None };
+        let journal =
+            if let ApplyMode::Dev { journal } = target.options.mode { Some(ApplyJournal(journal)) } else { None };
         for file in files(seed).filter(|file| self.0.binary_search_by_key(&file.name, String::as_str).is_ok()) {
             match target.options.mode {
                 _ if !foreign.contains(file.name) => {}
@@ -108,7 +109,7 @@ impl RecordSteps {
             until_listed(&target.client, file.name, true).await?;
             journal.iter().try_for_each(|journal| journal.write(file.name))?;
             file.produce(seed, target).await?;
-            journal.iter().try_for_each(Journal::clear)?;
+            journal.iter().try_for_each(ApplyJournal::clear)?;
         }
         Ok(())
     }

@@ -24,7 +24,7 @@ pub(super) struct SchemaSteps {
 }
 
 /// How a schema file relates to the versions of its subject.
-enum Registration {
+enum SchemaStatus {
     Latest,
     Older,
     NewSubject,
@@ -88,20 +88,20 @@ impl SchemaSteps {
         let topic = subject.strip_suffix("-value").or(subject.strip_suffix("-key"));
         let topic = topic.filter(|topic| target.options.is_dev() && seed.topics.contains_key(*topic));
         let is_replaceable = match (topic, &registration) {
-            (Some(topic), Registration::Older | Registration::Incompatible(_)) => {
+            (Some(topic), SchemaStatus::Older | SchemaStatus::Incompatible(_)) => {
                 target.client.topic(topic).await?.is_none()
             }
             _ => false,
         };
-        let action = if matches!(registration, Registration::NewSubject) { Action::Create } else { Action::Update };
+        let action = if matches!(registration, SchemaStatus::NewSubject) { Action::Create } else { Action::Update };
         match registration {
             _ if is_replaceable => {
                 details.push("replaces the earlier versions".to_owned());
                 self.replace.insert(subject.clone());
                 self.register.insert(subject.clone());
             }
-            Registration::Latest => {}
-            Registration::Older => {
+            SchemaStatus::Latest => {}
+            SchemaStatus::Older => {
                 let is_command = target.options.mode == ApplyMode::Command;
                 let list = if is_command { &mut summary.conflicts } else { &mut summary.warnings };
                 list.push(format!(
@@ -110,14 +110,14 @@ impl SchemaSteps {
                     file.display()
                 ));
             }
-            Registration::Incompatible(reasons) => {
+            SchemaStatus::Incompatible(reasons) => {
                 let remedy =
                     topic.map(|it| format!(". To replace the schema, start without --seed and delete topic {it}"));
                 let why =
                     format!("it is incompatible with an earlier version: {reasons}{}", remedy.unwrap_or_default());
                 summary.conflicts.push(cannot_register(schema, &why));
             }
-            Registration::NewSubject | Registration::NewVersion => {
+            SchemaStatus::NewSubject | SchemaStatus::NewVersion => {
                 details.extend((action == Action::Update).then(|| "new version".to_owned()));
                 self.register.insert(subject.clone());
             }
@@ -133,7 +133,7 @@ impl SchemaSteps {
         seed: &Seed,
         schema: &SeedSchema,
         schemas: &SchemaLoader,
-    ) -> Result<Registration, ApplyError> {
+    ) -> Result<SchemaStatus, ApplyError> {
         let registry = schemas.registry().map_err(String::from)?;
         let SeedSchema { subject, draft, .. } = schema;
         let latest = match registry.version(subject, None, false).await {
@@ -143,15 +143,15 @@ impl SchemaSteps {
         let has_new_reference = draft.references.iter().any(|reference| self.register.contains(&reference.subject));
         if let Some(latest) = latest.as_ref().filter(|_| !has_new_reference) {
             match registry.look_up(subject, draft).await {
-                Ok(found) if found["id"] == latest["id"] => return Ok(Registration::Latest),
-                Ok(_) => return Ok(Registration::Older),
+                Ok(found) if found["id"] == latest["id"] => return Ok(SchemaStatus::Latest),
+                Ok(_) => return Ok(SchemaStatus::Older),
                 Err(failure) if failure.is_not_found() || failure.is_about_the_schema() => {}
                 Err(failure) => return Err(failure.into()),
             }
         }
         let parsed = parse(seed, schema, Strictness::New)?;
         if latest.is_none() {
-            return Ok(Registration::NewSubject);
+            return Ok(SchemaStatus::NewSubject);
         }
         // The registry can check only with the references and the level that it has now.
         if has_new_reference || self.set_level.contains(subject) {
@@ -159,14 +159,14 @@ impl SchemaSteps {
             let level = level(seed, subject).or(current["compatibilityLevel"].as_str()).unwrap_or("BACKWARD");
             let old = schemas.of_subject(subject, None).await.map_err(String::from)?;
             let reason = old.and_then(|old| incompatibility(&parsed, &old.parsed, level));
-            return Ok(reason.map_or(Registration::NewVersion, Registration::Incompatible));
+            return Ok(reason.map_or(SchemaStatus::NewVersion, SchemaStatus::Incompatible));
         }
         let verdict = registry.check(subject, draft, None).await?;
         if verdict["is_compatible"] == true {
-            return Ok(Registration::NewVersion);
+            return Ok(SchemaStatus::NewVersion);
         }
         let reasons = verdict["messages"].as_array().into_iter().flatten().filter_map(|message| message.as_str());
-        Ok(Registration::Incompatible(reasons.take(1).collect()))
+        Ok(SchemaStatus::Incompatible(reasons.take(1).collect()))
     }
 }
 

@@ -27,7 +27,7 @@ pub struct ApplyOptions<'a> {
     /// A dry run needs no permission to change anything.
     pub is_dry_run: bool,
     /// Resources of these kinds are deleted unless the files have them.
-    pub prune: &'a [ResourceKind],
+    pub prune: &'a [ManagedKind],
     /// Topics and groups that are never pruned or exported.
     pub exclude: &'a [WholeNamePattern],
     /// The topics that may lose records.
@@ -51,7 +51,7 @@ pub enum ApplyMode<'a> {
 
 /// A kind of resource that can be pruned or skipped.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
-pub enum ResourceKind {
+pub enum ManagedKind {
     Topics,
     /// The settings of a topic or a group that has a file.
     Settings,
@@ -72,7 +72,7 @@ pub struct ApplyError {
 }
 
 impl ApplyOptions<'_> {
-    pub(super) fn prunes(&self, kind: ResourceKind) -> bool {
+    pub(super) fn prunes(&self, kind: ManagedKind) -> bool {
         self.prune.contains(&kind)
     }
 
@@ -86,10 +86,10 @@ impl ApplyOptions<'_> {
     }
 }
 
-impl ResourceKind {
-    pub const PRUNABLE: [ResourceKind; 6] =
+impl ManagedKind {
+    pub const PRUNABLE: [ManagedKind; 6] =
         [Self::Topics, Self::Settings, Self::Groups, Self::Acls, Self::Quotas, Self::Policies];
-    pub const SKIPPABLE: [ResourceKind; 7] =
+    pub const SKIPPABLE: [ManagedKind; 7] =
         [Self::Topics, Self::Records, Self::Groups, Self::Schemas, Self::Acls, Self::Quotas, Self::Policies];
 
     /// The name on the command line.

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeSet;
 
-use super::batches::Batches;
+use super::batches::BatchedRequests;
 use super::change::PlanSummary;
 use super::files::{Seed, SeedTopic};
 use super::policies::PolicySteps;
 use super::settings::effective_value;
 use super::target::ApplyError;
-use super::topics::{LiveTopic, TopicSteps, delay_depth, rejection};
+use super::topics::{ExistingTopic, TopicSteps, delay_depth, rejection};
 use crate::policies::ClusterPolicies;
 use ottla_base::error::ErrorCode;
 use ottla_config::queues::DELAY_TARGET;
@@ -20,7 +20,7 @@ pub(super) async fn validate_requests(
     seed: &Seed,
     steps: &TopicSteps,
     policies: Option<&PolicySteps>,
-    batches: &Batches<'_>,
+    batches: &BatchedRequests<'_>,
     summary: &mut PlanSummary,
 ) -> Result<(), ApplyError> {
     // The cluster would compare a delay topic with the partitions that its target has now.
@@ -116,7 +116,7 @@ fn check_policies(
     }
 }
 
-fn outline(topic: &LiveTopic, defaults: &TopicOutline) -> TopicOutline {
+fn outline(topic: &ExistingTopic, defaults: &TopicOutline) -> TopicOutline {
     let mut settings = defaults.settings.clone();
     settings
         .extend(topic.settings.iter().filter_map(|it| Some((it.effective.name.clone(), it.effective.value.clone()?))));
@@ -127,7 +127,7 @@ fn outline(topic: &LiveTopic, defaults: &TopicOutline) -> TopicOutline {
 async fn validate_deletions(
     topics: &[String],
     policies: Option<&PolicySteps>,
-    batches: &Batches<'_>,
+    batches: &BatchedRequests<'_>,
     summary: &mut PlanSummary,
 ) -> Result<(), ApplyError> {
     if topics.is_empty() {

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
-use super::batches::{Batches, SettingChanges, fail_with};
+use super::batches::{BatchedRequests, PendingSettings, fail_with};
 use super::change::{Action, PlanSummary};
 use super::files::{Seed, SeedTopic};
 use super::record_rules::RECORD_SETTINGS;
 use super::settings::{ENCRYPT, PARTITIONS, REPLICATION_FACTOR, RETENTION_MS, SettingsFile, assignment, is_enabled};
-use super::target::{ApplyError, ApplyMode, ApplyTarget, ResourceKind};
+use super::target::{ApplyError, ApplyMode, ApplyTarget, ManagedKind};
 use crate::migrate::extents;
 use crate::policies::ClusterPolicies;
 use ottla_base::error::ErrorCode;
@@ -26,17 +26,17 @@ pub(super) const DELAY_CHAIN_MAX: usize = 16;
 #[derive(Default)]
 pub(super) struct TopicSteps {
     /// The topics of the seed that exist.
-    pub live: BTreeMap<String, LiveTopic>,
+    pub live: BTreeMap<String, ExistingTopic>,
     /// Each follows its delay target.
     pub create: Vec<TopicPlan>,
     /// Each with its new number of partitions.
     pub grow: Vec<(String, i32)>,
-    pub alter: Vec<SettingChanges>,
+    pub alter: Vec<PendingSettings>,
     pub delete: Vec<String>,
 }
 
 /// A topic in the cluster.
-pub(super) struct LiveTopic {
+pub(super) struct ExistingTopic {
     pub partitions: i32,
     pub replicas: usize,
     /// Its own settings, and the inherited ones that were asked for.
@@ -86,7 +86,11 @@ impl TopicSteps {
     }
 
     /// Makes every change but the deletions. Returns the topics that another client has created in the meantime.
-    pub(super) async fn execute(&self, seed: &Seed, batches: &Batches<'_>) -> Result<BTreeSet<String>, ApplyError> {
+    pub(super) async fn execute(
+        &self,
+        seed: &Seed,
+        batches: &BatchedRequests<'_>,
+    ) -> Result<BTreeSet<String>, ApplyError> {
         // A delay topic is compared with its target, which therefore comes first.
         let rejected = batches.add_partitions(&self.grow).await?;
         fail_with(rejected.iter().map(|it| rejection(seed, "add partitions to topic", it)))?;
@@ -128,7 +132,7 @@ impl TopicSteps {
     }
 
     fn update(&mut self, name: &str, topic: &SeedTopic, target: &ApplyTarget<'_>, summary: &mut PlanSummary) {
-        let LiveTopic { partitions, replicas, settings } = &self.live[name];
+        let ExistingTopic { partitions, replicas, settings } = &self.live[name];
         let mut details = Vec::new();
         match topic.partitions {
             Some(count) if count < *partitions => {
@@ -150,7 +154,7 @@ impl TopicSteps {
         }
         add_warnings(name, &topic.settings, settings, summary);
         let resource = ConfigResource::Topic(name.to_owned());
-        let prunes = target.options.prunes(ResourceKind::Settings);
+        let prunes = target.options.prunes(ManagedKind::Settings);
         let is_kept = |it: &ConfigDescription| match (it.effective.name.as_str(), it.effective.value.as_deref()) {
             // Loading the records may have set this value.
             (RETENTION_MS, Some("-1")) => topic.records.is_some() || topic.skips_records,
@@ -178,7 +182,7 @@ impl TopicSteps {
         target: &ApplyTarget<'_>,
         summary: &mut PlanSummary,
     ) -> Result<(), ApplyError> {
-        let prunes = target.options.prunes(ResourceKind::Topics);
+        let prunes = target.options.prunes(ManagedKind::Topics);
         let mut topics = target.client.describe_topics(None, false).await?;
         if prunes {
             check_listing(target, topics.iter().map(|topic| topic.name.as_str()).collect()).await?;
@@ -216,7 +220,7 @@ pub(super) async fn read_topics(
     target: &ApplyTarget<'_>,
     names: &[&str],
     is_needed: impl Fn(&str, &str) -> bool,
-) -> Result<BTreeMap<String, LiveTopic>, ApplyError> {
+) -> Result<BTreeMap<String, ExistingTopic>, ApplyError> {
     let mut live = BTreeMap::new();
     for (index, chunk) in names.chunks(TOPICS_PER_REQUEST).enumerate() {
         let done = grouped((index * TOPICS_PER_REQUEST) as u64);
@@ -231,7 +235,7 @@ pub(super) async fn read_topics(
             settings.shrink_to_fit();
             let partitions = topic.partitions.len() as i32;
             let replicas = topic.replication_factor();
-            live.insert(topic.name, LiveTopic { partitions, replicas, settings });
+            live.insert(topic.name, ExistingTopic { partitions, replicas, settings });
         }
     }
     Ok(live)

@@ -10,12 +10,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 
 use super::formats::PartFormat;
-use super::protobuf::decoder_of;
+use super::schema_choice::decoder_of;
 use crate::kit::{Link, PageFailure, Visit};
 use ottla_records::Record;
 use ottla_registry::{FoundSchema, Framed, RegistrySnapshot, SchemaRef, SchemaWorker};
 use ottla_schemas::{JsonStyle, SchemaType, WorkBudget};
-use ottla_tools::records::{KeyOrValue, ProtoDecoder};
+use ottla_tools::records::{BareProtoDecoder, KeyOrValue};
 use ottla_web::WebError;
 
 /// Records are shown without their schemas rather than late.
@@ -29,7 +29,7 @@ pub(super) struct PartDecoder {
     /// Of the key and the value.
     pub formats: [PartFormat; 2],
     /// For a part whose format is `Protobuf`: its decoder, or why there is none.
-    pub proto_decoders: [Option<Result<ProtoDecoder, String>>; 2],
+    pub proto_decoders: [Option<Result<BareProtoDecoder, String>>; 2],
     text_bytes_max: usize,
     topic: String,
     /// `None` in a cluster without schemas.
@@ -134,7 +134,12 @@ impl PartDecoder {
         }
     }
 
-    fn decode_protobuf(&self, style: JsonStyle, decoder: &ProtoDecoder, data: &[u8]) -> Result<DecodedPart, String> {
+    fn decode_protobuf(
+        &self,
+        style: JsonStyle,
+        decoder: &BareProtoDecoder,
+        data: &[u8],
+    ) -> Result<DecodedPart, String> {
         let mut json = String::new();
         let mut budget = WorkBudget::new(WorkBudget::STEPS_DEFAULT);
         budget.limit_text(self.text_bytes_max);

@@ -2,10 +2,10 @@
 //!
 //! ```text
 //!  browse  search  live  download  record  produce    the pages
-//!  controls  table  values  delivery                  how records look
+//!  controls  table  values  delivery  protobuf        how records look
 //!  placement                                          searches for the partitions of a key
 //!  scan                                               fetches, and has the work done off the runtime's threads
-//!  selection  filter  decoding  protobuf              which records are meant, and what they say
+//!  selection  filter  decoding  schema_choice         which records are meant, and what they say
 //!  merge   window   formats   columns                 pure: merging, scanning a partition, decoders, fields
 //! ```
 //!
@@ -27,6 +27,7 @@ mod produce;
 mod protobuf;
 mod record;
 mod scan;
+mod schema_choice;
 mod search;
 mod selection;
 mod table;

@@ -10,6 +10,7 @@ use maud::{Markup, html};
 
 use super::draft::{DraftPart, RecordDraft};
 use super::placement::KeyPlacement;
+use super::schema_choice::subjects;
 use super::selection::{MERGED_MAX, partition_count, record_link, records_link};
 use super::window::HEADERS_MAX;
 use crate::kit::forms::{field, hidden};
@@ -312,11 +313,4 @@ fn example_links(visit: &Visit, value: &DraftPart, messages: &[String]) -> Marku
             }
         }
     }
-}
-
-/// The subjects that the caller may see; none if the registry does not answer.
-pub(super) async fn subjects(visit: &Visit) -> Vec<String> {
-    let registry = visit.registry();
-    let Ok(Some(schemas)) = registry.snapshot(&visit.caller).await else { return Vec::new() };
-    registry.work(move |_| schemas.get(&["subjects"], "").unwrap_or_default()).await
 }

@@ -5,39 +5,16 @@ use std::sync::Arc;
 use maud::{Markup, html};
 
 use super::formats::PartFormat;
+use super::schema_choice::{self, FILE_PREFIX, PARAMETERS, decoder_of};
 use super::selection::{chosen_link, partition_count};
 use crate::kit::forms::field;
 use crate::kit::{ConsolePage, MenuEntry, PageAnswer, PageFailure, PageOutcome, Visit};
 use ottla_base::phrases::byte_size;
-use ottla_registry::WantedSchema;
-use ottla_schemas::SchemaError;
-use ottla_tools::records::{KeyOrValue, ProtoDecoder};
+use ottla_tools::records::{BareProtoDecoder, KeyOrValue};
 use ottla_web::{Operation, ResourceType};
 
-/// For the key and the value, the parameters with the schema and with the message type. A schema is a subject, or
-/// [`FILE_PREFIX`] and the ID of an upload.
-pub(super) const PARAMETERS: [[&str; 2]; 2] = [["key-schema", "key-type"], ["value-schema", "value-type"]];
-const FILE_PREFIX: &str = "file:";
 const FILE_BYTES_MAX: usize = 512 << 10;
 const SUGGESTIONS_MAX: usize = 500;
-
-/// The decoder that the request selects for a part. The error is a sentence for the user.
-pub(super) async fn decoder_of(visit: &Visit, part: KeyOrValue) -> Result<ProtoDecoder, String> {
-    let [schema, message] = PARAMETERS[part as usize].map(|name| visit.text(name));
-    let message = Some(message.to_owned()).filter(|message| !message.is_empty());
-    let registry = visit.registry();
-    if let Some(id) = schema.strip_prefix(FILE_PREFIX) {
-        let text = visit.state.uploads.find(visit.caller.owner(), id);
-        let text = text.ok_or("the .proto file is no longer stored on this node. Upload it again")?;
-        let decoder = registry.work(move |_| ProtoDecoder::of_file(&text, &[], message.as_deref())).await;
-        return decoder.map_err(|why| format!("the .proto file: {why}"));
-    }
-    let subject = if schema.is_empty() { part.subject(&visit.parameters[0]) } else { schema.to_owned() };
-    let found = registry.find(&visit.caller, WantedSchema::Version { subject: &subject, version: None }).await;
-    let found = found.map_err(|why| format!("subject {subject}: {}", why.message.trim_end_matches('.')))?;
-    let decoder = registry.work(move |worker| ProtoDecoder::new(&worker.parsed(&found)?, message.as_deref())).await;
-    decoder.map_err(|why: SchemaError| format!("subject {subject}: {why}"))
-}
 
 /// The fields for one part. The style sheet shows them while its decoder is Protobuf.
 pub(super) async fn fields(visit: &Visit, part: KeyOrValue) -> Markup {
@@ -46,7 +23,7 @@ pub(super) async fn fields(visit: &Visit, part: KeyOrValue) -> Markup {
     let mut subjects = Vec::new();
     let mut messages = Vec::new();
     if is_selected {
-        subjects = super::produce::subjects(visit).await;
+        subjects = schema_choice::subjects(visit).await;
         messages = decoder_of(visit, part).await.map(|decoder| decoder.alternatives).unwrap_or_default();
     }
     let [subjects_id, messages_id] = [schema, message].map(|name| format!("{name}-options"));
@@ -97,12 +74,12 @@ async fn check_access(visit: &Visit) -> Result<(), PageFailure> {
     visit.caller.may(Operation::Read, ResourceType::Topic, topic).then_some(()).ok_or_else(denied)
 }
 
-async fn check_file(visit: &Visit, text: Arc<str>) -> Result<ProtoDecoder, String> {
+async fn check_file(visit: &Visit, text: Arc<str>) -> Result<BareProtoDecoder, String> {
     if text.len() > FILE_BYTES_MAX {
         let limit = byte_size(FILE_BYTES_MAX as u64);
         return Err(format!("the file is larger than {limit}. Register it as a subject instead"));
     }
-    visit.registry().work(move |_| ProtoDecoder::of_file(&text, &[], None)).await.map_err(|why| why.0)
+    visit.registry().work(move |_| BareProtoDecoder::of_file(&text, &[], None)).await.map_err(|why| why.0)
 }
 
 fn part_of(visit: &Visit) -> KeyOrValue {

@@ -11,7 +11,7 @@ use futures_util::future::join_all;
 use super::filter::CONDITIONS;
 use super::formats::PartFormat;
 use super::merge::OffsetRanges;
-use super::protobuf;
+use super::schema_choice;
 use super::window::ScanOrder;
 use crate::kit::{Link, PageFailure, Visit};
 use ottla_base::ids::{Offset, PartitionIndex};
@@ -63,8 +63,10 @@ pub(super) fn order_of(visit: &Visit) -> ScanOrder {
 /// A page below the records of a topic. In this request's topic, it shows records as this page does.
 pub(super) fn records_link(visit: &Visit, topic: &str, below: &[&str]) -> Link {
     let link = visit.link(&[&["topics", topic, "records"][..], below].concat());
-    let kept =
-        DISPLAY.into_iter().chain(protobuf::PARAMETERS.into_iter().flatten()).filter(|_| topic == visit.parameters[0]);
+    let kept = DISPLAY
+        .into_iter()
+        .chain(schema_choice::PARAMETERS.into_iter().flatten())
+        .filter(|_| topic == visit.parameters[0]);
     kept.fold(link, |link, name| link.with(name, visit.text(name)))
 }
 

@@ -1,0 +1,71 @@
+//! A planned change, and a warning about it. Pure.
+
+use std::fmt;
+
+use ottla_client::{ConfigChange, ConfigResource, TopicPlan};
+
+/// A change that is about to be made. Values are as the broker takes them, without units.
+#[derive(Clone, Debug)]
+pub enum PlannedChange {
+    /// Ignored if the topic already exists.
+    CreateTopic(TopicPlan),
+    /// Raises the partition count of a topic to `total`.
+    AddPartitions {
+        topic: String,
+        total: i32,
+    },
+    DeleteTopic(String),
+    /// Sets or removes settings of a topic, a group, a broker or all brokers.
+    AlterConfigs(ConfigResource, Vec<ConfigChange>),
+}
+
+/// An effect of a change that its author may not intend.
+#[derive(Clone, PartialEq, Eq, Debug)]
+pub struct ChangeWarning {
+    pub kind: WarningKind,
+    /// The topic that loses records, or that is missing or cannot serve.
+    pub topic: String,
+    /// At most this many records are deleted at once. `None` if that is unknown, or the warning is not about records.
+    pub records: Option<u64>,
+    /// Begins in lower case, names the topic, and has no final full stop. May contain text that clients chose.
+    pub problem: String,
+    /// Sentences without the final full stop.
+    pub remedy: String,
+    /// True if a command on a terminal should ask before it makes the change.
+    pub needs_confirmation: bool,
+}
+
+/// What a [`ChangeWarning`] is about, the most serious first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Debug)]
+pub enum WarningKind {
+    /// Stored records are deleted at once, or may be, because they could not be counted.
+    DeletesRecords,
+    /// A delay target or a dead-letter topic is missing or cannot serve.
+    UnusableTopic,
+    /// The retention is so short that it probably is a number of days or seconds without its unit.
+    ImplausibleRetention,
+    /// The effect is unknown, for example because a permission is missing.
+    Unchecked,
+    /// Retention becomes stricter, but deletes nothing yet. Commands do not print this.
+    ShortensRetention,
+}
+
+impl ChangeWarning {
+    pub(super) fn new(kind: WarningKind, topic: &str, problem: String, remedy: impl Into<String>) -> ChangeWarning {
+        let needs_confirmation = kind != WarningKind::ShortensRetention;
+        ChangeWarning {
+            kind,
+            topic: topic.to_owned(),
+            records: None,
+            problem,
+            remedy: remedy.into(),
+            needs_confirmation,
+        }
+    }
+}
+
+impl fmt::Display for ChangeWarning {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}. {}", self.problem, self.remedy)
+    }
+}
