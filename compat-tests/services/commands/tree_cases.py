@@ -35,7 +35,6 @@ ARGUMENTS = {
     "schemas check": "s s.avsc", "schemas delete": "s",
     "policies describe": "p", "policies create": "p --topics policed", "policies set": "p --partitions ..5",
     "policies delete": "p", "apply": "seed", "export-config": "seed",
-    "policies delete": "p",
     "connect describe": "c", "connect pause": "c", "connect resume": "c", "connect restart": "c",
     "docs": "apis", "completion": "bash", "verify": "backup", "dump": "backup", "restore": "missing restored",
     "backup": "copy", "import": "missing", "export": "missing", "storage format": "-t AAAAAAAAAAAAAAAAAAAAAQ",
