@@ -76,9 +76,11 @@ BODIES = {
         "topic": "balancing/run balancing/run/cancel dead-letters/redrive transactions/abort",
         "group": "groups/delete groups/reset", "user": "quotas/new quotas/quota",
         "role": "roles/assign roles/delete roles/new roles/unassign",
-        "name": "new-topic topics/{}/delete users/delete users/new users/password",
+        "name": "new-topic topics/{}/delete users/delete users/new users/password "
+                "connect/pause connect/restart connect/resume",
         "partitions": "topics/{}/add-partitions topics/{}/delete-records", "value": "topics/{}/settings/{}",
         "schema": "schemas/edit", "level": "schemas/compatibility", "version": "schemas/delete",
+        "text": "topics/{}/records/proto",
     }.items() for path in paths.split()},
     "console POST /topics/{}/records/new": form("value", 32 * MIB),
     "console POST /login": form("username", 64 << 10),
