@@ -43,6 +43,7 @@ pub mod receipt;
 pub mod records;
 pub mod redrive;
 pub mod remote_registry;
+mod retention_settings;
 pub mod seed;
 pub mod topic_restore;
 pub mod upgrade;

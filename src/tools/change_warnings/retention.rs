@@ -7,12 +7,11 @@ use super::cluster_state::{
 };
 use super::deleted_records::{self, StricterLimits, lacks_unit, unit_hint};
 use super::warning::{ChangeWarning, WarningKind};
+use crate::retention_settings::{CLEANUP_POLICY, RETENTION_MS, has_policy};
 use ottla_client::migration::stored_topics;
 use ottla_client::{ConfigDescription, ConfigSource, KafkaClient};
 use ottla_config::topic_row;
 use ottla_security::acl::Operation;
-
-const RETENTION_MS: &str = "retention.ms";
 
 /// What a topic's settings let the broker delete. `None` is no limit.
 #[derive(Clone, Copy, PartialEq, Debug)]
@@ -137,8 +136,8 @@ fn implausible_retentions(cluster: &ClusterState, others: &[ChangeWarning]) -> V
     let losing = BTreeSet::from_iter(losing.map(|other| other.topic.as_str()));
     let topics = cluster.plan.topics.iter().filter(|(topic, _)| !losing.contains(topic.as_str()));
     let topics = topics.filter_map(|(topic, changes)| {
-        let deletes = cluster.planned(topic, "cleanup.policy").is_none_or(|policy| policy.contains("delete"));
-        let value = changes.settings.get("retention.ms").filter(|_| deletes)?;
+        let deletes = cluster.planned(topic, CLEANUP_POLICY).is_none_or(|policies| has_policy(policies, "delete"));
+        let value = changes.settings.get(RETENTION_MS).filter(|_| deletes)?;
         Some((topic.as_str(), format!("topic {topic}"), value))
     });
     let defaults = cluster.plan.brokers.values().filter(|_| losing.is_empty());
@@ -171,8 +170,8 @@ fn inherited(key: &str, broker: &BrokerValues, plan: &ChangeSet) -> Option<Strin
 
 impl RetentionLimits {
     fn of(value: impl Fn(&str) -> Option<String>) -> RetentionLimits {
-        let policies = value("cleanup.policy").unwrap_or_default();
-        let has = |policy: &str| policies.split(',').any(|it| it.trim() == policy);
+        let policies = value(CLEANUP_POLICY).unwrap_or_default();
+        let has = |policy: &str| has_policy(&policies, policy);
         let limit =
             |key: &str, policy: &str| value(key)?.trim().parse::<i64>().ok().filter(|limit| *limit >= 0 && has(policy));
         RetentionLimits {

@@ -5,10 +5,11 @@
 use std::collections::BTreeMap;
 
 use super::files::Seed;
-use super::settings::{CLEANUP_POLICY, MESSAGE_BYTES_MAX, effective_value, has_policy};
+use super::settings::{MESSAGE_BYTES_MAX, effective_value};
 use super::target::ApplyTarget;
 use super::topics::{DELAY_CHAIN_MAX, TopicSteps, read_topics};
 use crate::records::OutgoingRecord;
+use crate::retention_settings::{CLEANUP_POLICY, has_policy};
 use ottla_base::ids::WallMillis;
 use ottla_base::timestamps::timestamp_text;
 use ottla_client::{ConfigDescription, ConfigResource, KafkaClient};

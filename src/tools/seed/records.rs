@@ -12,7 +12,7 @@ use super::files::{Seed, SeedRecords, SeedTopic};
 use super::journal::ApplyJournal;
 use super::record_rules::{RecordRules, read_broker_settings};
 use super::schemas::{parse, schema_type};
-use super::settings::{CLEANUP_POLICY, RETENTION_MS, effective_value, has_policy};
+use super::settings::effective_value;
 use super::target::{ApplyError, ApplyMode, ApplyTarget};
 use super::topics::{TopicSteps, offset_sums};
 use crate::records::preflight::{InputSurvey, RecordCheck, survey_lines};
@@ -20,6 +20,7 @@ use crate::records::{
     InputChecks, KeyOrValue, LineFormat, LineHandling, LineMeaning, LineRules, LoadedSchema, PartSchema, RecordEncoder,
     StopRequest, TopicProducer, produce_lines,
 };
+use crate::retention_settings::{CLEANUP_POLICY, RETENTION_MS, has_policy};
 use ottla_base::phrases::{counted, grouped};
 use ottla_client::KafkaClient;
 use ottla_records::Codec;

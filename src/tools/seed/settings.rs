@@ -7,6 +7,7 @@ use std::path::{Path, PathBuf};
 
 use super::change::PlanSummary;
 use crate::quantities::setting_value;
+use crate::retention_settings::CLEANUP_POLICY;
 use ottla_base::error::ErrorCode;
 use ottla_client::{ConfigChange, ConfigDescription, ConfigResource, Refusal};
 use ottla_config::queues::DELAY_PAUSED;
@@ -14,10 +15,8 @@ use ottla_config::{PropertyEntry, group_row, parse_properties, topic_row};
 
 pub(super) const PARTITIONS: &str = "partitions";
 pub(super) const REPLICATION_FACTOR: &str = "replication.factor";
-pub(super) const CLEANUP_POLICY: &str = "cleanup.policy";
 pub(super) const ENCRYPT: &str = "ottla.encrypt";
 pub(super) const MESSAGE_BYTES_MAX: &str = "max.message.bytes";
-pub(super) const RETENTION_MS: &str = "retention.ms";
 
 /// A properties file.
 pub(super) struct SettingsFile {
@@ -131,10 +130,6 @@ pub(super) fn is_enabled(live: &[ConfigDescription], key: &str) -> bool {
 /// `key=value`, for a plan.
 pub(super) fn assignment(key: &str, value: &str) -> String {
     format!("{key}={}", if looks_secret(key) { "(hidden)" } else { value })
-}
-
-pub(super) fn has_policy(cleanup_policy: &str, policy: &str) -> bool {
-    cleanup_policy.split(',').any(|it| it.trim() == policy)
 }
 
 /// Equal for values that mean the same, such as `TRUE` and `true`, or `0.50` and `0.5`.
